@@ -77,6 +77,12 @@ async def test_only_the_fleet_that_was_joined_is_trusted_and_only_once(node: Old
     assert node.live.decided.state.trusted == {}
 
 
+async def test_nobody_is_trusted_after_damage_to_the_answers(node: OldNode):
+    write(Path(node.home.gate_dir), {"decided.json": "damaged"})
+    await node.start()
+    assert node.live.decided.state.trusted == {}
+
+
 async def test_a_founder_trusts_nobody_unasked_and_a_trial_stores_nothing(node: OldNode, monkeypatch):
     monkeypatch.setattr(rights, "IS_TRIAL", True)
     node.certificates[ME].invite = None

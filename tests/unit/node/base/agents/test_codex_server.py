@@ -3,14 +3,18 @@
 from __future__ import annotations
 
 import json
+import os
 from contextlib import asynccontextmanager
 from pathlib import Path
 from types import SimpleNamespace
 
+import pytest
 import trio
 from trio.testing import wait_all_tasks_blocked
 
+from mesh.base.errors import Refused
 from node.base.agents.codex import interrupt, server_dialogs
+from node.base.agents.codex.server import open_background_server
 from node.base.agents.parts.prompts import Decision
 
 
@@ -64,3 +68,12 @@ async def test_a_dialog_is_reported_once_and_gets_no_answer_after_its_end(tmp_pa
     await tell(method="serverRequest/resolved", params={"requestId": 70})
     assert await prompt.send(Decision(True)) is None
     assert [message for message in sent if "result" in message] == []
+
+
+async def test_a_background_server_of_another_user_is_told_nothing(tmp_path, monkeypatch):
+    (folder := tmp_path / "app-server-control").mkdir()
+    (folder / "app-server-control.sock").touch()
+    monkeypatch.setattr(os, "getuid", lambda: folder.stat().st_uid + 1)
+    with pytest.raises(Refused, match="another user"):
+        async with open_background_server(tmp_path):
+            pass

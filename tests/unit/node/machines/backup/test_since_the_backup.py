@@ -20,6 +20,7 @@ from mesh.join.invite_issuer import InviteIssuer
 from mesh.records.kinds import Role
 from mesh.replica import store
 from node.base.config.decided import open_decided
+from node.base.home.lock import lock_home
 from node.base.home.paths import Home
 from node.base.storage.restore_mark import RestoreMarkFile
 from node.machines.backup import create, merge
@@ -32,6 +33,7 @@ from node.machines.state_files import keep_damaged_state_files
 from query.access.grant_store import Register
 from tests.fakes.bare_node import Fleet, call
 from tests.fakes.bare_node import fleet as fleet
+from tests.fakes.commands import call_here
 from tests.fakes.desk import refused
 from tests.fakes.grants import grant, outcome
 from tests.fakes.trees import write
@@ -119,6 +121,29 @@ def test_a_damaged_key_takes_a_machine_out_of_its_fleet_only_after_a_yes(home: H
         accept_loss(home, lambda _: False)
     assert (home.identity_dir / "root.key").exists()
     assert (accept_loss(home, lambda _: True)[1]["identity/node.key"] / "root.key").exists()
+
+
+def test_a_damaged_list_of_tasks_is_moved_away_only_when_neither_node_nor_task_runs(
+    home: Home, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    home.tasks_db.write_text(damaged := "no database" * 100)
+    with lock_home(home), refused("already_running"):
+        accept_loss(home, lambda _: True)
+    (home.tasks_dir / ("a" * 16)).mkdir(parents=True)
+    with monkeypatch.context() as patch, refused("busy"):
+        patch.setattr("node.machines.upkeep.purge.has_executor", lambda _: True)
+        accept_loss(home, lambda _: True)
+    assert home.tasks_db.read_text() == damaged
+    _, moved = accept_loss(home, lambda _: False)
+    assert (moved["tasks.db"] / "tasks.db").read_text() == damaged
+
+
+def test_doctor_asks_before_it_gives_up_the_keys_of_a_machine(home: Home) -> None:
+    (key := home.identity_dir / "node.key").write_bytes(b"cut")
+    call_here(home.data_dir, "doctor", "--accept-loss")
+    assert key.exists()
+    call_here(home.data_dir, "doctor", "--accept-loss", "--yes")
+    assert not key.exists()
 
 
 async def test_a_machine_that_the_backup_trusts_is_among_the_rights_shown(tmp_path: Path) -> None:

@@ -160,6 +160,16 @@ async def test_a_key_stays_until_another_machine_knows_the_new_one(
     assert fleet.founder.node not in node.replica.members_now.retired
 
 
+async def test_only_an_admin_approves_a_new_key(fleet: Fleet) -> None:
+    mini, _ = fleet.machine("mini"), fleet.machine("box")
+    node = fleet.open(mini)
+    folder = Path(node.home.data_dir)
+    rotation = KeyRotation(folder, node.database, node.identity, node.replica, read_clock, os.urandom)
+    handlers = KeyRotationHandlers(folder, node.replica, node.overlay, rotation, int, lambda: None)
+    with refused("role"):
+        await handlers.approve(call(node="box"))
+
+
 async def test_a_machine_that_has_left_is_not_promoted(fleet: Fleet) -> None:
     mini = fleet.machine("mini")
     node = fleet.open()

@@ -9,6 +9,7 @@ from unittest.mock import Mock
 import pytest
 
 from node.cli.commands.init import command, first_start, trusted_plugins
+from tests.fakes.desk import refused
 from tests.fakes.dialogue import Dialogue
 from tests.fakes.dialogue import cli as cli
 
@@ -28,6 +29,14 @@ def claude(cli: Dialogue, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Pa
 def test_a_no_installs_no_hooks(cli: Dialogue, claude: Path) -> None:
     assert "Install the hooks?" in cli.run("init", typed="n\n").err
     first_start.offer_setup(cli.console("n\n"))
+    assert list(claude.iterdir()) == []
+
+
+def test_an_agent_installs_no_hooks_into_a_new_home(cli: Dialogue, claude: Path) -> None:
+    cli.home.identity_dir.rmdir()
+    cli.is_agent = True
+    with refused("agent_caller"):
+        command.install_hooks(console := cli.console(), command.plugins_of(console, console.read_settings()))
     assert list(claude.iterdir()) == []
 
 

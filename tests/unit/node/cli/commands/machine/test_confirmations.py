@@ -9,6 +9,7 @@ from typing import Any
 import pytest
 
 from mesh.base.clock import read_clock
+from mesh.base.crypto import SigningKey
 from mesh.base.errors import OurFault
 from mesh.records.offline_root import write_words
 from mesh.replica.join_credentials import decide_move, finish_move
@@ -106,6 +107,22 @@ def test_the_root_key_is_deleted_only_after_a_person_has_shown_that_it_is_writte
     assert cli.run(*export)[:2] == (5, "")
     ran = cli.run(*export, "--yes")
     assert (set(words) <= set(ran.out.split()), key.exists()) == (True, False)
+
+
+def test_the_root_key_of_another_mesh_is_not_exported_and_signs_nothing(cli: Dialogue, tmp_path: Path) -> None:
+    cli.home.identity_dir.rmdir()
+    decide_move(Path(cli.home.data_dir), founder(), read_clock().wall_ms)
+    finish_move(Path(cli.home.data_dir))
+    other, key = SigningKey(bytes(32)), cli.home.identity_dir / "root.key"
+    signed = cli.run(
+        "machine", "key", "root", "sign", "admin", "any", "--out", tmp_path / "f", typed=write_words(other)
+    )
+    assert "not the root key" in signed.err
+    assert cli.run("machine", "key", "root", "export", "--yes").code == 0
+    key.touch(0o600)
+    key.write_bytes(other.seed)
+    exported = cli.run("machine", "key", "root", "export", "--yes")
+    assert (exported.out, key.exists()) == ("", True)
 
 
 def test_an_invite_for_ssh_is_revoked_after_a_failure(node: Dialogue, monkeypatch: pytest.MonkeyPatch) -> None:
