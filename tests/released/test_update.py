@@ -112,9 +112,8 @@ def test_a_version_that_crashes_is_taken_back_with_its_databases_and_a_sound_one
         ]
         end_task(pair, tmp_path, task)
 
-        # It may have begun its restart already, and an offer does not wait for a machine that is away.
-        until("twin is live", lambda: all(peer["state"] == "live" for peer in laptop.peers()))
-        assert pair.offer(good, to="twin")["state"] == "same"
+        # It may restart at any moment, and an offer does not wait for a machine that is away.
+        assert until("twin answers", lambda: {pair.offer(good, to="twin")["state"]} - {"away"}) == {"same"}
         assert twin.process is not None
         now = status(twin)
         assert (now["node"]["build"], now["runs"], pid_of(twin)) == (good.build, "mine", twin.process.pid)
