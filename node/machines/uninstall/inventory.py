@@ -19,6 +19,7 @@ from mesh.base.names import base32
 from mesh.base.printable import one_line
 from mesh.base.readonly_db import read_once
 from node.base.home.paths import Home
+from node.base.journal.store import read_latest
 from node.base.projects.work_tree import TreeFinder, resolved
 from node.base.storage.checksummed import digest
 from node.base.system.files import read_plain
@@ -138,6 +139,15 @@ def _fleet(home: Home) -> dict[str, str] | None:
             return {base32(member.node): member.name for member in replica.members() if member.is_in}
     except MeshError:
         return None
+
+
+def is_in_backup(home: Home) -> bool:
+    """Tell whether the history has a backup or a restore, after which another computer may have this machine's key."""
+    with suppress(MeshError):
+        for event in ("backup.made", "backup.restored"):
+            if read_once(home.journal_db, partial(read_latest, event=event, since_ms=0, equal={}, limit=1)):
+                return True
+    return False
 
 
 def _origins(home: Home, moves: list[Record]) -> dict[str, str]:

@@ -10,6 +10,22 @@ import pytest
 from tests.process.nodes import open_network, until
 
 
+def test_uninstalling_the_old_computer_leaves_the_new_one_in_the_fleet(tmp_path: Path):
+    sealed, backup = {"HIVEMESH_PASSPHRASE": "five random words are good"}, str(tmp_path / "old.backup")
+    with open_network(tmp_path) as network:
+        witness, old = network.mesh("witness", "old")
+        old.end()
+        old.run("self", "backup", backup, **sealed)
+        new = network.node("new")
+        new.run("self", "restore", backup, "--yes", **sealed)
+
+        said = " ".join(old.run("self", "uninstall", "--yes").out.split())
+        assert "Leaves the fleet" not in said
+        assert "stays in the fleet" in said
+        new.up("--runs", "mine")
+        until("the new computer is linked", lambda: new.sees(witness) and witness.sees(old))
+
+
 @pytest.mark.parametrize("ending", ["leave", "uninstall"])
 def test_a_copied_home_is_noticed_by_both_and_nothing_flaps(tmp_path: Path, ending: str):
     """cp -a of a home, both running: the witness keeps its first link, it and the copy say what to do."""

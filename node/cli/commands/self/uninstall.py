@@ -27,7 +27,7 @@ from node.cli.shared.agents.hook_checks import plugins_of, refuse_agents
 from node.cli.shared.node.autostart import start_node
 from node.cli.shared.node.daemonize import stop_node
 from node.hooks.plugins.install import Plugin
-from node.machines.uninstall.inventory import Inventory, take_inventory, task_title
+from node.machines.uninstall.inventory import Inventory, is_in_backup, take_inventory, task_title
 from node.machines.uninstall.remove import end_processes, exports_of, remove_files
 from node.machines.uninstall.save import PREFIX, SavedFolder
 from node.machines.update.installation import Installation
@@ -92,6 +92,7 @@ def _plan(console: Console, plugins: list[Plugin], inventory: Inventory) -> dict
         "saved": None,
         "told": None,
         "duplicate": False,
+        "in_backup": is_in_backup(home),
         "kept": list(map(str, inventory.kept)),
         "remove_package": Installation().removal_command(),
     }
@@ -144,7 +145,9 @@ def _carry_out(console: Console, plugins: list[Plugin]) -> dict[str, object]:
     # process is left, has the final state.
     inventory, running = look(), running_tasks(home)
     folder.save(one for one in inventory.work if one.path not in running)
-    left = _leave(console) if inventory.fleet else {}
+    left = {}
+    if inventory.fleet and not is_in_backup(home):  # Leaving would also remove the computer that has the backup's key.
+        left = _leave(console)
     _stop(home)
     end_processes(home)
     inventory = look()
@@ -211,7 +214,7 @@ def _print_plan(console: Console, plan: dict[str, Any]) -> None:
         "Does not save, because it stays on another machine:": plan["elsewhere"],
         "Ends:": [one["name"] for one in plan["running"] if one["ends"]],
         "Does not end:": [one["name"] for one in plan["running"] if not one["ends"]],
-        "Leaves the fleet of:": [", ".join(plan["fleet"])] if plan["fleet"] else [],
+        "Leaves the fleet of:": [", ".join(plan["fleet"])] if plan["fleet"] and not plan["in_backup"] else [],
         "Deletes:": deleted,
     }
     for heading, lines in sections.items():
@@ -233,6 +236,9 @@ def _print_end(console: Console, answer: dict[str, Any]) -> None:
         console.text("Another machine runs with this one's key, and stays a member.")
     elif answer["told"]:
         console.line(f"Left the fleet, and told {counted(answer['told'], 'machine')}.")
+    elif answer["fleet"] and answer["in_backup"]:
+        console.text("A backup has this machine's key, so the machine stays in the fleet.")
+        console.text("If no other computer takes its place, run on an admin: hivemesh machine remove NAME")
     elif answer["fleet"]:
         console.text("No other machine could be told. Remove this one there: hivemesh machine remove NAME")
     # Also the folders of earlier runs, which may have been killed before they named theirs.

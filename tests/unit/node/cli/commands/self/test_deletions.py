@@ -3,13 +3,17 @@
 from __future__ import annotations
 
 import os
+from contextlib import closing
 from pathlib import Path
 from typing import Any
 
 import pytest
 
+from mesh.base.db import Database
 from mesh.base.errors import OurFault
+from node.base.journal import store
 from node.cli.commands.self import uninstall
+from node.machines.uninstall import inventory
 from tests.fakes.dialogue import Dialogue
 from tests.fakes.dialogue import cli as cli
 from tests.fakes.trees import write
@@ -73,6 +77,23 @@ def test_uninstalling_saves_work_before_it_leaves_and_again_when_no_process_is_l
     monkeypatch.setattr(uninstall, "end_processes", end_processes)
     assert cli.run("self", "uninstall", "--yes").code == 0
     assert (before, saved(), cli.home.identity_dir.exists()) == (["my work"], ["my work", "written last"], False)
+
+
+@pytest.mark.parametrize(("event", "leaves"), [("hold.on", True), ("backup.made", False), ("backup.restored", False)])
+def test_a_machine_whose_key_is_in_a_backup_does_not_leave(
+    cli: Dialogue, user: Path, monkeypatch: pytest.MonkeyPatch, event: str, leaves: bool
+) -> None:
+    def leave(console: Any) -> dict[str, int]:
+        left.append(console)
+        return {"told": 1}
+
+    left: list[Any] = []
+    with closing(Database(cli.home.journal_db, store.SCHEMA)) as database:
+        database.write_now(store.append, [store.Entry(1, event, {})])
+    monkeypatch.setattr(inventory, "_fleet", lambda _: {"id": "mini"})
+    monkeypatch.setattr(uninstall, "_leave", leave)
+    assert cli.run("self", "uninstall", "--yes").code == 0
+    assert bool(left) == leaves
 
 
 def test_nothing_is_uninstalled_if_the_work_cannot_be_saved(cli: Dialogue, user: Path) -> None:
