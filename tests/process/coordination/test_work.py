@@ -342,7 +342,8 @@ def test_the_tool_passes_on_no_option_of_a_person(session: Session):
 
 
 def test_the_tasks_of_a_session_stay_within_its_limit(tmp_path: Path):
-    with open_workers(tmp_path, "laptop", settings='rules = ["limit usd=0.1 per=session then=stop"]\n') as fleet:
+    settings = 'rules = ["limit usd=0.1 per=session then=stop"]\n'
+    with open_workers(tmp_path, "laptop", "mini", settings=settings) as fleet:
         session = new_session(fleet)
         assert session.refused("work.submit", prompt="x", agent="codex")["reason"] == "agent_limit"
         assert [
