@@ -24,7 +24,7 @@ SIDES = ("client", "public")
 
 
 def marks(found: object) -> set[str]:
-    return set(re.findall(r"zz([a-z]+)zz", str(found)))
+    return set(re.findall(r"zz(client|public|work|home|shell)zz", str(found)))
 
 
 def test_each_mark_is_only_where_it_belongs(tmp_path: Path):
