@@ -128,6 +128,20 @@ async def test_a_red_ci_gets_a_fix_job_unasked_only_within_the_limits(home, look
         assert (job.settings.is_reviewed, job.budget_usd) == (True, 5)
 
 
+async def test_a_red_commit_gets_no_second_fix_job_after_its_first_has_ended(home, look):
+    layer, red = look.stack.layers[0], [Check("tests", "failure")]
+    layer.ci, layer.pushed = "red", "ma"
+    home.jobs.prepare = returning(("fix", replace(home.base, commit="ma"), ()))
+    await fixes.start(look, layer, red)
+    home.jobs.json = lambda _: {"state": "cancelled", "steps": [], "cost_usd": 1}
+    home.jobs.order = returning()
+    await fixes.collect(look, layer)
+
+    home.jobs.prepare = returning(("second", replace(home.base, commit="ma"), ()))
+    await fixes.start(look, layer, red)
+    assert (layer.fix, home.store.find("second")) == (None, [])
+
+
 async def test_no_yes_holds_for_a_new_address_of_the_remote(home, look, monkeypatch):
     monkeypatch.setattr(watcher.RemoteGit, "locate", returning(replace(SITE, address="new")))
     monkeypatch.setattr(layers, "advance", returning())
