@@ -561,6 +561,8 @@ def run_short(world: World) -> None:
     _leave_large_output(world, LARGE_BYTES)
     used_bytes = world.mini.used_bytes()
     _fill(world, world.mini)
+    # A check that was under way at the last jump has measured the old disk, and the next one is an hour later.
+    _pass_hours(world, 1)
     until("the node makes room", lambda: world.mini.used_bytes() <= used_bytes - LARGE_BYTES // 2)
 
 
