@@ -55,5 +55,6 @@ def test_floods_take_linear_time(path, unit):
         return timeit.timeit(lambda: read(text), timer=time.thread_time, number=1)  # It pauses the garbage collector.
 
     read(unit)  # The first call compiles patterns and imports modules.
-    # The constant allows a quadratic cost of one second for a file of 1 MiB, which is eight times as large.
-    assert cpu_s(1 << 17) < 1 / 64 + 5 * 32 * cpu_s(1 << 12)
+    # The constant allows a quadratic cost of one second for a file of 1 MiB, which is four times as large.
+    # The small text is longer than a pattern's look-ahead, below which each byte costs less.
+    assert cpu_s(1 << 18) < 1 / 16 + 5 * 16 * cpu_s(1 << 14)
