@@ -196,6 +196,9 @@ def pytest_configure(config: pytest.Config) -> None:
         # Each worker would parse the whole source for constants to try as examples, which takes it over ten seconds.
         # Hypothesis has no setting for this.
         providers.is_local_module_file = lambda path: False
+        # The same examples in each run, so that no guard is noticed only by luck.
+        settings.register_profile("seeded", settings.get_profile("untimed"), derandomize=True)
+        settings.load_profile("seeded")
     if config.args_source is pytest.Config.ArgsSource.TESTPATHS:
         config.args = _chosen_paths(config.option)
     preloaded.is_on = sys.platform == "linux"

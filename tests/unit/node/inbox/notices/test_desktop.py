@@ -7,7 +7,7 @@ from pathlib import Path
 
 import pytest
 import trio
-from hypothesis import given
+from hypothesis import example, given
 from hypothesis import strategies as st
 
 from node.inbox.notices.desktop import LINE_CHARS_MAX, notice_command
@@ -18,6 +18,7 @@ from tests.fakes.overlays import until
 
 
 @given(st.text(), st.text())
+@example("-title", '<a href="file:///">text</a>')
 def test_hostile_text_is_one_escaped_argument(title: str, text: str):
     words = notice_command(lambda name: f"/bin/{name}" if name == "notify-send" else None, title, text)
     assert words is not None

@@ -5,7 +5,7 @@ from __future__ import annotations
 import dataclasses
 
 import pytest
-from hypothesis import given
+from hypothesis import example, given
 from hypothesis import strategies as st
 
 from mesh.base.names import NodeId, TaskId
@@ -250,6 +250,7 @@ WORKER_EVENTS = st.sampled_from(
 
 
 @given(st.lists(WORKER_EVENTS, max_size=25))
+@example([JUDGED, SlotFree(), JUDGED, SlotFree()])
 def test_in_any_order_of_events_the_worker_starts_once_and_never_after_a_cancel(events: list[object]):
     task, cancelled, launches = OFFERED, False, 0
     for now_ms, event in enumerate(events, 200):
