@@ -177,12 +177,17 @@ async def test_a_request_that_is_under_way_ends_with_the_right_of_its_token(
     client.web.handlers["read"] = read
     reader, script = await client.secret("read"), await client.secret("script")
     phone, device = await tokens.mint(Ticket("device", "phone", consents=frozenset({"say"})))
-    meanwhile = [partial(tokens.set_consents, device, {"say": False}), partial(tokens.revoke, "script")]
+    meanwhile = [
+        partial(tokens.set_consents, device, {"say": True}),
+        partial(tokens.set_consents, device, {"say": False}),
+        partial(tokens.revoke, "script"),
+    ]
     async with client.served():
         assert await client.ask("GET /api/read", reader) == "token"
         monkeypatch.setattr(connections, "find_peer", find_peer)
         assert await client.ask("POST /api/work", script) == "token"
         assert await client.ask("POST /api/answer", phone) == "rights"
+        assert await client.ask("GET /api/read", phone) == "rights"
     assert not client.web.calls
 
 
