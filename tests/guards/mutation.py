@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import ast
+import functools
 from collections.abc import Iterator
 from types import CodeType
 
@@ -22,6 +23,31 @@ def _definitions(body: list[ast.stmt], name: str) -> Iterator[ast.stmt]:
             yield statement
         elif isinstance(statement, ast.ClassDef) and statement.name == first:
             yield from _definitions(statement.body, rest)
+
+
+@functools.lru_cache(maxsize=32)
+def _statements(source: str) -> list[ast.stmt]:
+    return ast.parse(source).body
+
+
+def _lines_for(body: list[ast.stmt], name: str, lines: list[str]) -> Iterator[tuple[int, str]]:
+    """Yield the numbered lines that a function needs to compile: its own, its classes' names, and future imports."""
+    first, _, rest = name.partition(".")
+    for statement in body:
+        if isinstance(statement, ast.ClassDef) and statement.name == first and any(_definitions(statement.body, rest)):
+            yield statement.lineno, f"{' ' * statement.col_offset}class {first}:"
+            yield from _lines_for(statement.body, rest, lines)
+        elif isinstance(statement, FUNCTIONS) and statement.name == name:
+            start = min(node.lineno for node in (statement, *statement.decorator_list))
+            yield from enumerate(lines[start - 1 : statement.end_lineno], start)
+        elif isinstance(statement, ast.ImportFrom) and statement.module == "__future__":
+            yield statement.lineno, ast.unparse(statement)
+
+
+def _excerpt(source: str, name: str) -> str:
+    """Empty the lines that a function does not need, since a whole module for each guard is slow to compile."""
+    kept = dict(_lines_for(_statements(source), name, source.split("\n")))
+    return "".join(f"{kept.get(number, '')}\n" for number in range(1, max(kept, default=0) + 1))
 
 
 def _remove_statement(function: ast.stmt, line: int, column: int) -> None:
@@ -66,6 +92,7 @@ def _code_of(module: CodeType, name: str, line: int) -> CodeType:
 
 def compile_without(guard: Guard, source: str, path: str) -> CodeType:
     """Return the code of a guard's function without the guard."""
+    source = _excerpt(source, guard.function)
     tree = ast.parse(source)
     function, offset = _find(source, tree, guard)
     before, after = source[:offset], source[offset + len(guard.code) :]
