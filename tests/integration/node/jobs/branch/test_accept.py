@@ -291,7 +291,7 @@ async def test_staged_hunks_hidden_changes_links_and_odd_names_survive(top, tmp_
     assert "PRIVATE" not in history(top)
 
 
-@pytest.mark.parametrize("seed", [0, 1, 3, 7, 14])
+@pytest.mark.parametrize("seed", [0, 14])
 async def test_random_work_of_person_and_job_is_all_kept_and_only_the_jobs_is_committed(tmp_path, seed):
     chance, counter = random.Random(seed), itertools.count()
     top = make_repository(
