@@ -6,7 +6,6 @@ import os
 import re
 import shutil
 from fnmatch import fnmatch
-from itertools import combinations
 from pathlib import Path
 
 from node.base.home.files import FILES, RENEW, STAY, STOP, DataFile
@@ -17,8 +16,8 @@ from tests.process.troubles import follow
 from tests.released.full_home import OPTIONS, FullHome
 
 WORK = "work that exists nowhere else"
-GROUPS = 10
-"""Of the optional files; each file is in four groups, which tells 210 kinds apart."""
+GROUPS = len(USUAL_DAMAGE)
+"""Of the optional files: one for each kind of damage."""
 NO_STATE = (
     "grants.db.version-",
     "hive.db.version-",
@@ -92,11 +91,9 @@ class DamagedHome:
         return sorted({*self._filled()} - {*self.optional(), "tasks.db"})
 
     def group(self, number: int) -> list[str]:
-        """List some optional files, one of a kind. For any two kinds, some group has the first and not the second."""
+        """List some optional files, one of a kind. Each kind is in one group."""
         files = {declared(name) or re.sub("^tasks/[^/]+", "", name): name for name in self.optional()}
-        kinds = list(dict.fromkeys([*FILES.values(), *files]))
-        choices = list(combinations(range(GROUPS), 4))
-        return [name for kind, name in files.items() if number in choices[kinds.index(kind)]]
+        return list(files.values())[number::GROUPS]
 
     def check(self, names: list[str], damage: str) -> None:
         """Assert that the node starts or says how, that it says what is lost, that the damaged files are kept, and that

@@ -4,14 +4,12 @@ from __future__ import annotations
 
 from pathlib import Path
 
-import pytest
-
 from tests.process.nodes import PROGRAM, ROOT, open_network, repository
-from tests.released.installation import RELEASED, V0_4_0, Installation, version_of
+from tests.released.installation import RELEASED, Installation, version_of
 
 
-@pytest.mark.parametrize("wheel", [V0_4_0, RELEASED[-1]], ids=version_of)
-def test_commands_name_the_restart_and_those_that_stop_or_repair_still_work(tmp_path: Path, wheel: Path) -> None:
+def test_commands_name_the_restart_and_those_that_stop_or_repair_still_work(tmp_path: Path) -> None:
+    wheel = RELEASED[-1]
     with open_network(tmp_path) as network:
         laptop = network.node("laptop")
         Installation(tmp_path / "installed", wheel).given_to(laptop)

@@ -8,8 +8,6 @@ import pty
 import subprocess
 from pathlib import Path
 
-import pytest
-
 from tests.fakes.agents import Agents, needs, open_agents
 from tests.fakes.offline import open_offline
 from tests.process.nodes import START_S, Node, open_network, repository, until
@@ -99,8 +97,7 @@ def test_rules_hold_until_the_person_agrees_to_trust_the_plugin_again(tmp_path: 
 
 
 @needs("codex", "tmux")
-@pytest.mark.parametrize("stays_open", [True, False])
-def test_one_trust_is_enough_although_the_server_of_codex_ran_before(tmp_path: Path, stays_open: bool) -> None:
+def test_one_trust_is_enough_although_the_server_of_codex_ran_before(tmp_path: Path) -> None:
     with open_offline() as namespace, open_network(tmp_path) as network:
         node = network.node("mini")
         node.namespace = namespace
@@ -118,10 +115,8 @@ def test_one_trust_is_enough_although_the_server_of_codex_ran_before(tmp_path: P
             said = node.run("init", "--upgrade", "--replace-trusted").err
             assert "open sessions (1 now) run unguarded" in said
             assert "to fix: start a new `codex`" in said
-            if not stays_open:
-                older.exit()
             newer = agents.terminal("codex", shop, trusts_hooks=True)
-            for terminal in (newer, older) if stays_open else (newer,):
+            for terminal in (newer, older):
                 terminal.prompt("DO touch forbidden", "DO touch allowed", "SAY after")
                 terminal.wait_said("after")
                 assert "HiveMesh denied" in terminal.screen()

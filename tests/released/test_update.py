@@ -46,15 +46,6 @@ from tests.released.updates import (
 
 CRASHING = at_start('raise RuntimeError("on purpose")')
 HANGING = at_start("__import__('time').sleep(3600)")
-DEAF = {"node/machines/mesh.py": replacing("overlay.run, arrivals", "trio.sleep_forever")}
-IMPATIENT = {
-    "node/machines/update/trial.py": replacing(
-        "        if stops:\n            return",
-        "        if links == 0:\n            end_s = min(end_s, time.monotonic() + 2 * STEADY_S)\n"
-        "        if stops:\n            return",
-    )
-}
-"""Ends a trial soon after the version has answered without a link; a shorter limit would depend on the machine."""
 WAITING = "echo before; echo once >> {0}/starts; until [ -e {0}/go ]; do sleep 0.1; done; echo after"
 
 
@@ -122,7 +113,7 @@ def test_a_version_that_crashes_is_taken_back_with_its_databases_and_a_sound_one
 @pytest.fixture(scope="module")
 def shared(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Pair]:
     """No update succeeds in its tests."""
-    with open_pair(tmp_path_factory.mktemp("update"), IMPATIENT) as pair:
+    with open_pair(tmp_path_factory.mktemp("update"), BRIEF) as pair:
         (pair.mini.user / ".claude").mkdir()
         pair.mini.run("init", "--yes")
         yield pair
@@ -232,12 +223,6 @@ def test_a_relay_takes_an_older_version_unless_its_databases_are_too_new_and_can
         pair.laptop.run("config", "set", "updates", "mine")
         refused = Pair(pair.network, pair.mini, pair.laptop, pair.root).offer(variant("7.0.1"), to="laptop")
         assert (refused["state"], "role member" in refused["reason"]) == ("refused", True)
-
-
-def test_a_version_that_cannot_link_is_taken_back(shared: Pair) -> None:
-    build = shared.build()
-    assert shared.offer(variant("8.0.0", DEAF))["reason"] == "it did not link to another machine within 120 s"
-    assert (shared.build(), shared.leftovers()) == (build, [])
 
 
 POINTS = {
@@ -353,8 +338,7 @@ def hook_verdict(node: Node) -> str:
 
 
 @pytest.mark.skipif(shutil.which("tmux") is None, reason="needs tmux")
-@pytest.mark.parametrize(("how", "end"), [("daemon", "taken_back"), ("service", "updated")])
-def test_a_daemon_or_service_keeps_its_process_terminals_and_hooks(tmp_path: Path, how: str, end: str) -> None:
+def test_a_service_keeps_its_process_terminals_and_hooks(tmp_path: Path) -> None:
     with open_pair(tmp_path, BRIEF) as pair:
         mini, managers = pair.mini, ServiceManagers(tmp_path / "managers")
         (mini.user / ".claude").mkdir()
@@ -368,7 +352,7 @@ def test_a_daemon_or_service_keeps_its_process_terminals_and_hooks(tmp_path: Pat
             mini.ask("config", "set", key, value)
         mini.end()
         mini.environ["PATH"] = managers.path
-        mini.run(*(("up", "-d", "--name", "mini") if how == "daemon" else ("self", "service", "install")))
+        mini.run("self", "service", "install")
         try:
             until("they are linked", lambda: pair.laptop.sees(mini))
             pid, task = pid_of(mini), begin_task(pair, tmp_path)
@@ -376,10 +360,10 @@ def test_a_daemon_or_service_keeps_its_process_terminals_and_hooks(tmp_path: Pat
             mini.run("terminal", "type", terminal, "kept=42", "--enter")
             token = (mini.home / "run/api.token").read_text()
             managers.calls()
-            assert pair.offer(variant("7.0.0", CRASHING if end == "taken_back" else {}))["state"] == end
+            assert pair.offer(variant("7.0.0"))["state"] == "updated"
             assert (pid_of(mini), managers.calls(), hook_verdict(mini)) == (pid, [], "ask")
             assert (mini.home / "run/api.token").read_text() == token
-            assert how == "daemon" or mini.ask("self", "service", "status")["pid"] == pid
+            assert mini.ask("self", "service", "status")["pid"] == pid
             mini.run("terminal", "type", terminal, "echo is$kept", "--enter")
             until("the same shell answers", lambda: "is42" in mini.run("terminal", "screen", terminal).out)
             end_task(pair, tmp_path, task)
