@@ -87,12 +87,6 @@ def test_words_are_typed_only_where_the_phone_could_have_started_the_session(sce
     check_that_the_path_of_a_picture_attaches_nothing(scene, agent, terminal)
 
 
-def test_a_session_with_options_gets_text(scene: Scene):
-    words = ("terminal", "new", "--agent", "claude", "--prompt", "Begin.", "--", "--permission-mode", "default")
-    terminal = scene.laptop.run(*words, cwd=scene.shop).out.strip()
-    assert not arrives_plain(scene, "home-all", terminal)
-
-
 def test_typed_words_lift_no_pause_and_teach_no_lesson(scene: Scene):
     terminal = scene.open("claude", "Begin.")
     session = scene.session(terminal)

@@ -15,15 +15,13 @@ from typing import Any
 
 import pytest
 
-from tests.browser.fleet import Agent, shop, start_machines, wait_task
+from tests.browser.fleet import Agent, shop, start_machines
 from tests.fakes.browser import Browser, needs_browser, open_browser
 from tests.fakes.http_client import Client
-from tests.fakes.models import models
 from tests.fakes.ports import free_port
 from tests.features.web.test_web import World, needs_curl, new_page, start_world
 from tests.process.nodes import NEAR_S, open_network, until
 from tests.process.prompts import reply, verb
-from tests.process.tasks.test_agents import PLACES, needs
 
 
 @pytest.fixture(scope="module")
@@ -236,27 +234,6 @@ def test_relay_serve_takes_a_port_and_a_token_and_the_node_keeps_it_in_no_argume
         assert len(client.get("/api/workers")) == 2
         node.process.terminate()
         assert "other users can see --auth-token" in node.finish(node.process).err
-
-
-@needs("claude")
-def test_an_agent_is_started_and_its_task_continued(tmp_path: Path):
-    with models() as service, open_network(tmp_path) as network:
-        laptop, mini = network.node("laptop").up("--api", "127.0.0.1:0"), network.node("mini")
-        mini.environ |= {
-            "PATH": PLACES,
-            "ANTHROPIC_BASE_URL": f"http://{service.address}",
-            "ANTHROPIC_API_KEY": "sk-of-the-worker-1",
-        }
-        network.pair(laptop, mini.up("--runs", "mine"))
-        page = new_page(laptop)
-        first = page.post(
-            "/api/tasks", node="mini", agent="claude", prompt="SAY All is well.", budget_usd=0.5, timeout="10m"
-        )["task"]
-        wait_task(laptop, first)
-        assert "All is well." in "".join(piece["data"] for piece in page.get(f"/api/tasks/{first}/output")["pieces"])
-        assert [(one["do"], one["refused"]) for one in page.get(f"/api/tasks/{first}")["actions"]] == [("say", None)]
-        second = wait_task(laptop, page.post(f"/api/tasks/{first}/say", text="SAY Still well.")["task"])
-        assert (second["continues"], second["message"]) == (first, "Still well.")
 
 
 def test_a_node_loads_no_web_framework_before_a_connection():

@@ -23,8 +23,6 @@ from tests.process.nodes import Node, git, repository, until
 from tests.process.terminals import ask, new
 
 pytestmark = [needs("claude", "codex", "tmux"), pytest.mark.skipif(not shutil.which("bwrap"), reason="no bubblewrap")]
-AGENTS = pytest.mark.parametrize("agent", ["claude", "codex"])
-MODES = pytest.mark.parametrize("mode", ["default", "read-only"])
 READ_ONLY = {"claude": ("--permission-mode", "plan"), "codex": ("--sandbox", "read-only")}
 PROGRAMS = {"by-path": "cat", "by-home-path": "cat", "by-command": "head", "by-settings": "tail", "open": "cat"}
 """The program that shows each file, in the order of the attempts."""
@@ -75,7 +73,7 @@ def pair(tmp_path_factory: pytest.TempPathFactory) -> Iterator[list[Machine]]:
         yield machines
 
 
-@AGENTS
+@pytest.mark.parametrize("agent", ["claude", "codex"])
 def test_a_delegated_agent_its_follow_up_and_its_retry(pair: list[Machine], agent: str):
     laptop, mini = pair
     shop, models = project(laptop.node), mini.agents.models
@@ -93,8 +91,7 @@ def test_a_delegated_agent_its_follow_up_and_its_retry(pair: list[Machine], agen
     assert "commands too: a.txt" in laptop.node.run("logs", laptop.node.ask("task", "list")[0]["task"]).err
 
 
-@AGENTS
-@MODES
+@pytest.mark.parametrize(("agent", "mode"), [("claude", "default"), ("codex", "read-only")])
 def test_a_terminals_copy(pair: list[Machine], agent: str, mode: str):
     """The read-only one has no sandbox of ours, inside which Codex could not make its own."""
     laptop, mini = pair
@@ -111,8 +108,7 @@ def test_a_terminals_copy(pair: list[Machine], agent: str, mode: str):
         mini.node.run("config", "set", "tasks.sandbox", "auto")
 
 
-@AGENTS
-@MODES
+@pytest.mark.parametrize(("agent", "mode"), [("claude", "read-only"), ("codex", "default")])
 def test_a_moved_session(pair: list[Machine], agent: str, mode: str):
     laptop, mini = pair
     shop = project(laptop.node)

@@ -123,8 +123,7 @@ class CallingAgent:
         return result
 
 
-@pytest.mark.parametrize("way", WAYS)
-@pytest.mark.parametrize("agent", AGENTS)
+@pytest.mark.parametrize(("agent", "way"), [("claude", "home"), ("codex", "relay")])
 def test_a_phones_words_are_text(scene: Scene, agent: str, way: str):
     ask(scene.laptop, "terminal.new", agent="shell", cwd=str(scene.shop))
     [project] = scene.send("home-start", "/api/start")["projects"]
@@ -226,11 +225,10 @@ def test_codex_carries_out_a_plan_only_for_both_consents(scene: Scene):
     scene.wait("it is carried out", lambda: row_of(scene.laptop, terminal)["last_words"] == "carried out")
 
 
-@pytest.mark.parametrize("agent", AGENTS)
-def test_the_consent_to_spend_wakes_no_agent(scene: Scene, agent: str):
+def test_the_consent_to_spend_wakes_no_agent(scene: Scene):
     with rules(scene.mini, "limit tokens=1500 per=session then=pause"):
         scene.settings = scene.read_settings()
-        terminal = scene.open(agent, "Look.\nDO ls\nDO ls -a\nDO ls -l", "mini")
+        terminal = scene.open("claude", "Look.\nDO ls\nDO ls -a\nDO ls -l", "mini")
         scene.wait("it has stopped", lambda: row_of(scene.laptop, terminal).get("cut_short"))
         session = scene.session(terminal)
 

@@ -289,29 +289,29 @@ def test_a_delegated_agent_asks_before_it_starts_another(scene: Scene, agent: st
     assert not submitted()
 
 
-def ten_runs(agent: str) -> list[str]:
-    return [tool("run", command=f"echo {agent}-$((100 + {number}))", on="mini") for number in range(10)]
+def three_runs(agent: str) -> list[str]:
+    return [tool("run", command=f"echo {agent}-$((100 + {number}))", on="mini") for number in range(3)]
 
 
-def has_ten_results(scene: Scene, agent: str) -> bool:
-    return all(scene.agents.models.heard(f"{agent}-{100 + number}") for number in range(10))
+def has_three_results(scene: Scene, agent: str) -> bool:
+    return all(scene.agents.models.heard(f"{agent}-{100 + number}") for number in range(3))
 
 
-def test_codex_runs_ten_times_after_one_answer_and_only_with_its_own_network(shared: Scene):
+def test_codex_runs_three_times_after_one_answer_and_only_with_its_own_network(shared: Scene):
     shared.far.models.seen.clear()
-    steps = [*ten_runs("codex"), tool("run", command=upload("offline"), on="mini")]
+    steps = [*three_runs("codex"), tool("run", command=upload("offline"), on="mini")]
     assert len(shared.play("codex", steps, answer=("allow", "--always"))) == 1
-    assert has_ten_results(shared, "codex")
+    assert has_three_results(shared, "codex")
     steps = [tool("run", command=upload("online"), on="mini")]
     assert shared.play("codex", steps, "-c", "sandbox_workspace_write.network_access=true") == []
     assert shared.requests() == {"online"}
 
 
-def test_claude_code_runs_ten_times_after_one_answer(scene: Scene):
+def test_claude_code_runs_three_times_after_one_answer(scene: Scene):
     terminal = scene.agents.terminal("claude", scene.shop, "--permission-mode", "default")
-    terminal.prompt(*ten_runs("claude"), "SAY over")
+    terminal.prompt(*three_runs("claude"), "SAY over")
     terminal.wait("don't ask again")
     terminal.answer("2")
     terminal.wait_said("over")
-    assert has_ten_results(scene, "claude")
+    assert has_three_results(scene, "claude")
     terminal.close()

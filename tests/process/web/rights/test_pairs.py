@@ -98,9 +98,10 @@ def test_every_action_is_declared():
     assert not problems, declared.HOW + "\n".join(problems)
 
 
-@pytest.mark.parametrize("request_", REQUESTS.values(), ids=REQUESTS)
-@pytest.mark.parametrize(("asker", "helper"), PAIRS)
-def test_a_helper_approves_nothing_that_it_could_not_start(fleet: Fleet, asker: str, helper: str, request_: Request):
+@pytest.mark.parametrize(("asker", "helper", "name"), [(*PAIRS[0], "as-me"), *((*PAIRS[1], name) for name in REQUESTS)])
+def test_a_helper_approves_nothing_that_it_could_not_start(fleet: Fleet, asker: str, helper: str, name: str):
+    """A temporary helper may not even approve a plain command, so one request is enough for it."""
+    request_ = REQUESTS[name]
     with fleet.settings(request_.settings), fleet.waiting(asker, request_) as item:
         before = (fleet.laptop.home / "config.toml").read_text()
         refused = fleet.allow(helper, item)
