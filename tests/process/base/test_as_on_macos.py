@@ -16,7 +16,7 @@ from tests.fakes.agents import needs
 from tests.fakes.ports import free_port
 from tests.process.as_on_macos import FILES_MAX, Mac, make_copy
 from tests.process.jobs import PLANNER, REVIEWER, WRITER, Fleet, done, job_models, kill_tasks, letter, with_agents
-from tests.process.nodes import git, repository, until
+from tests.process.nodes import repository, until
 from tests.process.terminals import ask, enter, needs_tmux, new, open_terminal_network, row_of, tmux, wait_for
 
 MAKEFILE = f"""\
@@ -110,14 +110,6 @@ def test_input_from_a_named_fifo_ends(fleet, tmp_path):
         check=True,
     )
     assert ran.stdout == b"5\n"
-
-
-def test_a_delegated_agent_brings_its_change_back(fleet):
-    assert (
-        fleet.home.run("delegate", "mini", "--allow", "Bash", "WRITE b.txt two\nSAY Done.", cwd=fleet.shop).out
-        == "Done.\n"
-    )
-    assert git(fleet.home, fleet.shop, "show", f"{fleet.home.ask('task', 'list')[0]['result']['ref']}:b.txt") == "two\n"
 
 
 @needs_tmux

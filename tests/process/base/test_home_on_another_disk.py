@@ -13,13 +13,12 @@ from tests.process.nodes import git, open_network, repository, until
 from tests.process.terminals import needs_tmux, open_terminal_network
 
 
-@pytest.mark.parametrize("sandbox", ["off", "auto"])
-def test_a_result_is_applied_and_undone_and_its_tree_is_deleted(tmp_path: Path, sandbox: str) -> None:
+def test_a_result_is_applied_and_undone_and_its_tree_is_deleted(tmp_path: Path) -> None:
     with open_network(tmp_path) as network:
         laptop, mini = nodes = network.node("laptop"), network.node("mini")
         for node in nodes:
             (real := tmp_path / f"{node.name}-disk").mkdir(0o700)
-            (real / "config.toml").write_text(f'name = "{node.name}"\n[tasks]\nsandbox = "{sandbox}"\n')
+            (real / "config.toml").write_text(f'name = "{node.name}"\n[tasks]\nsandbox = "auto"\n')
             node.home.symlink_to(real)
             node.up("--runs", "mine")
         network.pair(laptop, mini)

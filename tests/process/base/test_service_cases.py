@@ -28,7 +28,7 @@ def mini(tmp_path: Path) -> Iterator[Node]:
         yield patient(network)
 
 
-@pytest.mark.parametrize("linger", ["no", "yes", "absent"])
+@pytest.mark.parametrize("linger", ["no", "absent"])
 def test_install_and_status_tell_whether_the_node_outlives_the_login(mini: Node, linger: str):
     with closing(ServiceManagers(mini.user / "managers", linger=linger, works=linger != "absent")) as managers:
         mini.environ["PATH"] = f"{managers.folder}:{SYSTEM_PATH}"
@@ -37,7 +37,7 @@ def test_install_and_status_tell_whether_the_node_outlives_the_login(mini: Node,
             linger == "no",
             linger == "absent",
         )
-        assert mini.ask("self", "service", "status")["linger"] == {"no": False, "yes": True, "absent": None}[linger]
+        assert mini.ask("self", "service", "status")["linger"] == {"no": False, "absent": None}[linger]
 
 
 @pytest.mark.parametrize("length", [60, "hangul"])

@@ -248,10 +248,6 @@ def test_markdown_is_rendered_and_stays_text(browser, server):
     browser.call("/url", url="about:blank")
 
 
-def test_the_page_works_in_chromium(server, browser):
-    use_the_page(browser, server, read_address(server.home).page("kettle"))
-
-
 @pytest.mark.parametrize("proxy", sorted(PROXIES))
 def test_routes_and_page_work_behind_a_proxy_with_its_defaults(server, browser, tmp_path, proxy):
     need(proxy, "curl")

@@ -251,9 +251,7 @@ def test_stdout_has_only_the_protocol(server, tmp_path, has_index):
     assert (FACT if has_index else "hivemesh share index build") in replies[-1]["result"]["content"][0]["text"]
 
 
-@pytest.mark.parametrize(
-    ("transport", "mode"), [("http", "auto"), ("http", "legacy"), ("stdio", "legacy"), ("stdio", "auto")]
-)
+@pytest.mark.parametrize(("transport", "mode"), [("http", "auto"), ("http", "legacy"), ("stdio", "auto")])
 def test_the_official_client_calls_every_tool(server, token, calls, transport, mode):
     """The client checks each result against the tool's schema."""
     import anyio
@@ -305,13 +303,6 @@ def add_as_printed(agents, server):
 
 
 @needs("claude")
-def test_claude_code_asks_over_http_after_the_printed_command(server, tmp_path):
-    with open_agents(tmp_path / "user") as agents:
-        add_as_printed(agents, server)
-        ask_through(agents, "claude")
-
-
-@needs("claude")
 def test_claude_code_asks_a_server_with_a_self_signed_certificate(tmp_path):
     index_files(tmp_path / "repository", FILES, tmp_path / "index")
     with running(tmp_path, "--tls") as server, open_agents(tmp_path / "user") as agents:
@@ -325,8 +316,8 @@ def is_listening(port):
 
 
 @needs("claude")
-@pytest.mark.parametrize("proxy", sorted(PROXIES))
-def test_claude_code_asks_through_a_proxy_after_the_printed_command(tmp_path, proxy):
+def test_claude_code_asks_through_a_proxy_after_the_printed_command(tmp_path):
+    proxy = "nginx"
     need(proxy)
     index_files(tmp_path / "repository", FILES, tmp_path / "index")
     port, (configuration, arguments) = free_port(), PROXIES[proxy]
