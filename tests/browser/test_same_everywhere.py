@@ -138,13 +138,12 @@ def test_each_caller_gets_the_result_from_home_or_stops_with_the_cause(page: Pag
         callers |= {name: partial(from_client, client) for name, client in clients.items()}
         write(top, {"generated.txt": "good", "credentials.json": '{"password": "walrus"}'})
         assert at_home("check") == 4
-        from_client(clients["shell"], command("check"), r"credentials\.json.*Send it")
-        compare("good files and a declined secret", r"(?=.* gave 0)(?=.*(?i:not sent).{0,60}credentials\.json)")
+        assert " gave 0" in from_client(clients["shell"], command("check"), r"credentials\.json.*Send it")
 
         callers["Makefile"](command("build"))  # The worker keeps a build of the earlier source.
         write(top, {"source.txt": "broken", "generated.txt": "broken"})
         assert at_home("build") == 7
-        compare("a broken build and a broken optional file", " gave 3")
+        compare("broken files and a declined secret", r"(?=.* gave 3)(?=.*(?i:not sent).{0,60}credentials\.json)")
         assert not wrong, "\n".join(wrong)
         page.browser.call("/refresh")
         page.find(".detail .banner", "credentials.json")

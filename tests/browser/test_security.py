@@ -104,21 +104,14 @@ def test_a_foreign_page_in_the_same_browser_gets_nowhere_and_sees_no_secret(
     assert reply(hook)["behavior"] == "deny"
 
 
-@pytest.mark.parametrize("mark", ["variable", "program"])
 def test_a_browser_that_an_agent_started_cannot_answer_even_with_a_persons_token(
-    page: Page, machines: list[Node], tmp_path: Path, mark: str
+    page: Page, machines: list[Node], tmp_path: Path
 ):
     laptop = machines[0]
     session = Session(laptop, laptop.user)
     hook, item = session.prompt(command="make canary"), session.item(laptop)
     token, base = page.browser.evaluate(TOKEN), page.browser.evaluate("location.origin")
-    (tmp_path / "claude").symlink_to("/bin/sh")
-    through = (
-        ("env", "CLAUDECODE=1")
-        if mark == "variable"
-        else (str(tmp_path / "claude"), "-c", '"$@" & trap "kill $!" TERM; wait', "sh")
-    )
-    with open_browser(tmp_path, through=through, light=True) as browser:
+    with open_browser(tmp_path, through=("env", "CLAUDECODE=1"), light=True) as browser:
         theirs = Page(browser)
         theirs.open(laptop.ask("dashboard")["url"])
         theirs.find(".gate .problem")

@@ -168,3 +168,20 @@ async def test_the_tui_ends_the_server_of_an_ended_turn(machines: list[Node]):
         await press(app, "y")
         await shows(app, "ended: sleep 201")
     until("it is gone", lambda: not shell.is_running())
+
+
+def test_at_a_limit_the_message_box_leads_to_the_inbox_and_there_is_no_resume(page: Page, machines: list[Node]):
+    """It is the last test, since its rule stays."""
+    laptop = machines[0]
+    Agent(laptop, "/srv/shop", "Write the changelog").reply("Half done.", tokens=900_000).write("idle")
+    laptop.run("rule", "add", "limit usd=1 per=session then=pause")
+    page.browser.emulate(390, 844)
+    page.click("a.session", "Write the changelog")
+    page.find(".say", "No tool call can run")
+    assert not page.has("button", "Resume")
+    page.click(".say a", "allow more")
+    page.click(".request button", "Allow $1.00 more")
+    page.go("sessions")
+    page.click("a.session", "Write the changelog")
+    page.find(".detail button", "Stop")
+    assert not page.has(".say", "No tool call can run")
