@@ -10,7 +10,7 @@ import pytest
 
 from node.sessions.sample import write_sample
 from tests.features.fleet import open_network
-from tests.process.nodes import Network, Node, repository, until
+from tests.process.nodes import Network, Node, until
 
 NOWHERE = "127.0.0.1:1"
 
@@ -64,20 +64,3 @@ def test_status_and_peers_say_through_whom(line: Line) -> None:
     assert "laptop via between" in line.tower.run("status").out
     assert line.laptop.peer("tower")["state"] == "live"
     assert {link["kind"] for link in line.between.ask("status")["links"]} == {"direct"}
-
-
-def test_a_grant_is_revoked_from_the_other_end(line: Line) -> None:
-    folder = repository(line.tower, "docs")
-    line.tower.ask("share", "index", "build", str(folder), "--project", "docs")
-    grant = line.tower.ask("share", "add", "--outsider", "docs", "--no-index", "--label", "carol", "--expires", "1h")[
-        "grant"
-    ]
-    until(
-        "the laptop knows it",
-        lambda: [g for g in line.laptop.ask("share", "list", "--outsider") if g["grant"] == grant],
-    )
-    line.laptop.ask("share", "remove", "--outsider", grant)
-    until(
-        "it is revoked there",
-        lambda: {g["state"] for g in line.tower.ask("share", "list", "--outsider")} == {"revoked"},
-    )

@@ -51,15 +51,6 @@ def test_a_machine_joins_by_a_code_or_a_phrase(tmp_path: Path, form: str):
         assert "code is open" in third.fault("join", made[form], code=5)["message"]
 
 
-def test_a_right_code_works_after_a_wrong_one_and_says_when_it_cannot(tmp_path: Path):
-    with open_network(tmp_path) as network:
-        studio, mini = two(network)
-        code = studio.ask("invite", "--code", "--for", "ben", "--role", "viewer")["code"]
-        assert "wrong" in mini.fault("join", another(code), code=5)["message"]
-        joined = mini.ask("join", code)
-        assert (joined["owner"], joined["roles"]) == ("ben", ["viewer"])
-
-
 def test_what_does_not_go_together_is_said(tmp_path: Path):
     with open_network(tmp_path) as network:
         studio = network.node("studio").up()

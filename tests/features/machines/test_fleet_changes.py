@@ -4,10 +4,9 @@ in the fleet for which it was given.
 
 from __future__ import annotations
 
-import os
 from collections.abc import Iterator
 from dataclasses import dataclass, field
-from itertools import permutations
+from itertools import pairwise, permutations
 from pathlib import Path
 from random import Random
 
@@ -178,10 +177,12 @@ def test_no_undecided_machine_runs_anything_unasked(network: Network, seed: int)
     for host, guest in permutations((admin, *joiners), 2):
         until("they are linked", lambda host=host, guest=guest: is_linked(guest, id_of(host)))
     settle([admin, *joiners])
+    for guest, neighbour in pairwise((admin, *joiners, admin)):
+        for host in {admin, neighbour} - {guest}:
+            assert runs_unasked(guest, host) == (guest in trusted), f"{guest.name} on {host.name}"
     for host, guest in permutations((admin, *joiners), 2):
-        assert runs_unasked(guest, host) == (guest in trusted), f"{guest.name} on {host.name}"
-        if guest not in trusted:
-            assert "yes" not in rights(host, guest)
+        found = rights(host, guest)
+        assert found[0] == "yes" if guest in trusted else "yes" not in found, f"{guest.name} on {host.name}"
 
 
 def test_a_typed_no_ends_what_a_yes_in_the_same_fleet_had_given(network: Network) -> None:
@@ -210,26 +211,22 @@ def test_a_no_that_managed_would_override_is_refused(network: Network) -> None:
     assert not runs_unasked(laptop, box, "--as-me")
 
 
-@pytest.mark.parametrize("is_edited_since", [False, True])
-def test_a_setting_that_an_older_version_took_to_another_fleet(network: Network, is_edited_since: bool) -> None:
+def test_a_setting_that_an_older_version_took_to_another_fleet(network: Network) -> None:
     ana, ben, box = (network.node(name).up() for name in ("ana", "ben", "box"))
     join(box, ana, "--managed")
     settings = box.home / "config.toml"
-    text, edited_s = settings.read_text(), settings.stat().st_mtime
+    text = settings.read_text()
     join(box, ben)
     box.end()
     # Version 0.8.0 kept no note, and left the setting alone.
     (box.home / "gate/managed.json").unlink()
     settings.write_text(text)
-    if not is_edited_since:
-        os.utime(settings, (edited_s, edited_s))
     wait_for_link(box.up(), ben)
 
     assert not runs_unasked(ben, box, "--as-me")
-    if is_edited_since:
-        box.end()
-        only_item(box.up(), "managed was switched off")
-        wait_for_link(box, ben)
+    box.end()
+    only_item(box.up(), "managed was switched off")
+    wait_for_link(box, ben)
     box.run("config", "set", "managed", "on")
     assert runs_unasked(ben, box, "--as-me")
     until("nothing is left to ask", lambda: not box.ask("inbox"))

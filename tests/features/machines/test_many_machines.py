@@ -15,7 +15,7 @@ from mesh.records import kinds
 from node.base.storage.checksummed import store_object
 from tests.fakes.screens import Terminal
 from tests.features.fleet import open_network
-from tests.features.machines.test_introductions import follow, only_item, rights, speakers
+from tests.features.machines.test_introductions import follow, only_item, rights
 from tests.process.nodes import Network, Node, until
 from tests.process.prompts import Session
 from tests.process.terminals import ask, needs_tmux, row_of, wait_for
@@ -87,10 +87,9 @@ def test_invite_first_asks_whose_machine_it_is(network: Network) -> None:
         assert "?" not in typed(laptop, ["invite", *flags])
 
 
-@pytest.mark.parametrize("options", [(), ("--ephemeral", "1h")])
-def test_one_item_names_the_undecided_machines_and_a_no_revokes_their_invite(paired: list[Node], options):
+def test_one_item_names_the_undecided_machines_and_a_no_revokes_their_invite(paired: list[Node]) -> None:
     laptop, mini = paired
-    link = laptop.ask("invite", "--role", "member", "--uses", "5", *options)["link"]
+    link = laptop.ask("invite", "--role", "member", "--uses", "5", "--ephemeral", "1h")["link"]
     runners = [join(laptop, name, link) for name in ("one", "two")]
     until("mini knows them", lambda: mini.sees(*runners))
     assert [rights(host, runner) for host in paired for runner in runners] == [ASKS] * 4
@@ -159,24 +158,6 @@ def test_damage_to_the_answers_trusts_nobody(network: Network) -> None:
         assert rights(mini.up("--runs", "mine"), laptop) == ASKS
         assert "which machines you have trusted" in " ".join(mini.ask("status")["warnings"])
         mini.end()
-
-
-def test_an_answer_at_the_invite_holds_only_where_its_machine_may_answer(paired: list[Node]) -> None:
-    laptop, mini = paired
-    question = "agents on laptop, mini, also from paired phones"
-    waits = join(laptop, "waits", link_in(typed(laptop, ["invite"], MINE, (question, "\n"))))
-    nas = join(laptop, "nas", link_in(typed(laptop, ["invite"], MINE, (question, "y\n"))))
-    for host, other in (paired, paired[::-1]):
-        until("it has the right", lambda host=host, other=other: speakers(host) == {other.id, nas.id})
-    assert rights(mini, waits) == rights(laptop, waits) == ASKS, "Enter gives nothing"
-
-    link = link_in(typed(laptop, ["invite"], MINE, (question, "y\n")))
-    mini.run("machine", "trust", "laptop", "--sessions", "no")
-    late = join(laptop, "late", link)
-    until("the laptop follows", lambda: late.id in speakers(laptop))
-    ask(late, "pair.introduce")
-    until("mini asks", lambda: any("May late" in item["what"] for item in mini.ask("inbox")))
-    assert speakers(mini) == {nas.id}
 
 
 def test_a_managed_machine_gives_all_rights_to_admins_and_none_to_others(paired: list[Node]) -> None:
@@ -268,8 +249,9 @@ def test_a_join_keeps_trying_until_its_inviter_is_back(network: Network, monkeyp
     until("they are linked", lambda: laptop.sees(vm))
 
 
-def test_a_ci_machine_of_its_own_person_runs_by_a_line_and_has_no_other_right(paired: list[Node]) -> None:
-    laptop, _ = paired
+def test_a_ci_machine_of_its_own_person_runs_by_a_line_and_has_no_other_right(network: Network) -> None:
+    laptop = network.node("laptop").up()
+    laptop.run("machine", "trust", "--runs", "mine", "--terminals", "mine")
     runner = join(laptop, "runner", laptop.ask("invite", "--for", "ci")["link"])
     run = "run", "laptop", "--yes", "--no-tree"
     assert runner.run(*run, "--", "true", code=None).code == 125

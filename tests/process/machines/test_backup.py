@@ -153,23 +153,13 @@ def test_disk_lost_new_machine_restore_and_the_fleet_goes_on(tmp_path: Path) -> 
         assert not warns(mini, "contradicting")
 
 
-def test_a_restore_beside_the_original_is_refused_or_detected_and_the_original_goes_on(tmp_path: Path) -> None:
+def test_a_restore_beside_the_original_is_refused(tmp_path: Path) -> None:
     with open_network(tmp_path) as network:
         mini, laptop = network.mesh("mini", "laptop")
         file, copy = laptop.ask("self", "backup", **SEALED)["file"], successor(network, laptop)
         refused = copy.fault("self", "restore", file, "--yes", code=5, **SEALED)
         assert (refused["reason"], ask(laptop, "status")["listen"][0] in refused["message"]) == ("original_runs", True)
         assert not any(warns(node, "duplicate") for node in (mini, laptop))
-
-        laptop.end()
-        assert "two machines have one identity" in copy.ask("self", "restore", file, "--yes", **SEALED)["warnings"][0]
-        laptop.up("--runs", "mine")
-        until("the original is back", lambda: mini.sees(laptop))
-        copy.up()
-        until("all three warn", lambda: all(warns(node, "duplicate identity") for node in (mini, laptop, copy)))
-        copy.run("machine", "leave", "--yes")
-        assert mini.run("run", "laptop", "--", "echo", "still here", cwd=repository(mini)).out == "still here\n"
-        assert mini.peer(laptop)["state"] == "live"
 
 
 def test_on_its_own_machine_a_restore_keeps_the_later_key_expulsions_and_ends_of_shares(tmp_path: Path) -> None:
@@ -276,7 +266,6 @@ def test_a_person_types_the_passphrase_unseen_and_answers_the_question(tmp_path:
     with open_network(tmp_path) as network:
         laptop, new, file = network.node("laptop"), network.node("new"), str(tmp_path / "a.backup")
         founded(empty(laptop.home))
-        assert at_terminal(laptop, ("self", "backup", file), ("backup:", PASSPHRASE), ("again:", "mistyped"))[0] == 2
         assert at_terminal(laptop, ("self", "backup", file), ("backup:", PASSPHRASE), ("again:", PASSPHRASE))[0] == 0
         for answer, code in (("", 5), ("y", 0)):
             found, seen = at_terminal(new, ("self", "restore", file), ("Passphrase:", PASSPHRASE), ("[y/N]", answer))

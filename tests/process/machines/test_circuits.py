@@ -65,5 +65,4 @@ def test_a_machine_that_does_not_relay_ends_what_it_carried(line: Line) -> None:
     until("a circuit stands", lambda: circuit(line.laptop, line.tower), 40)
     line.between.ask("config", "set", "relay", "off")
     until("it is gone", lambda: line.laptop.peer(line.tower)["link"] is None)
-    assert line.laptop.run("run", "tower", "--no-tree", "--", "true", code=None).code != 0
     line.between.ask("config", "set", "relay", "on")

@@ -6,7 +6,9 @@ import json
 import logging
 import os
 import signal
+from collections.abc import Iterator
 from dataclasses import replace
+from functools import partial
 from pathlib import Path
 from typing import Any
 
@@ -19,11 +21,14 @@ from node.base.home.log import open_log
 from node.base.journal import store as journal_store
 from node.base.journal.events import EVENTS
 from node.base.system.program import PACKAGES
+from node.cli.commands.self import debug
+from node.cli.console import Console
 from node.machines.debug import collect, fields, log_lines
 from node.machines.debug.templates import Templates
 from node.tasks.state import store as task_store
 from tests.integration.node.machines.backup.test_restore import task
 from tests.process.nodes import Node, open_network, repository, until
+from tests.process.troubles import impatient
 from tests.unit.node.machines.backup.homes import empty, founded, sql
 
 CANARY = "canaryq7"
@@ -48,11 +53,18 @@ def assert_clean(bundle: object) -> None:
     assert [secret for secret in (CANARY, NUMBER, "203.0.113") if secret in text] == []
 
 
-def test_a_canary_in_every_setting_journal_field_log_line_and_variable_is_in_no_bundle(
-    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
-) -> None:
+@pytest.fixture(scope="module")
+def templates() -> Iterator[Templates]:
+    """Read the source once for all bundles of this process; that is most of a bundle's time."""
     templates = Templates(PACKAGES, EVENTS)
-    monkeypatch.setattr(collect, "Templates", lambda *_: templates)
+    with pytest.MonkeyPatch.context() as patch:
+        patch.setattr(collect, "Templates", lambda *_: templates)
+        yield templates
+
+
+def test_a_canary_in_every_setting_journal_field_log_line_and_variable_is_in_no_bundle(
+    tmp_path: Path, templates: Templates
+) -> None:
     home, convert = founded(empty(tmp_path / CANARY)), fields.Fields(templates)
     for form in FORMS:
         for value in (form, [form], {form: form}):
@@ -146,16 +158,19 @@ def test_a_canary_in_every_setting_journal_field_log_line_and_variable_is_in_no_
     )
 
 
-def bundle_of(node: Node) -> Any:
-    ran = node.run("--json", "self", "debug", timeout_s=240, HTTPS_PROXY="", SECRET=CANARY)
-    path = Path(json.loads(ran.out)["file"])
-    text = path.read_text()
-    path.unlink()
+def checked(node: Node, text: str) -> Any:
     assert str(node.network.folder) not in text
     assert_clean(text)
     return json.loads(text)
 
 
+def bundle_of(node: Node) -> Any:
+    console = Console(str(node.home), node.environ | {"HTTPS_PROXY": "", "SECRET": CANARY})
+    bundle = collect.collect(console.home, console.environ, console.call, partial(debug._doctor, console))
+    return checked(node, json.dumps(bundle))
+
+
+@pytest.mark.usefixtures("templates")
 def test_a_failed_task_a_hung_node_and_a_damaged_database_can_be_told_from_the_bundle(tmp_path: Path) -> None:
     with open_network(tmp_path) as network:
         laptop, mini = network.mesh(f"{CANARY}-laptop", f"{CANARY}-mini")
@@ -171,9 +186,11 @@ def test_a_failed_task_a_hung_node_and_a_damaged_database_can_be_told_from_the_b
         assert laptop.process is not None
         os.kill(laptop.process.pid, signal.SIGSTOP)
         try:
-            found = bundle_of(laptop)
+            with impatient(laptop, debug.__name__, NODE_S=1, DOCTOR_S=1):
+                ran = laptop.run("--json", "self", "debug", timeout_s=240, HTTPS_PROXY="", SECRET=CANARY)
         finally:
             laptop.kill()
+        found = checked(laptop, Path(json.loads(ran.out)["file"]).read_text())
         assert (found["node"]["process"]["stopped"], found["node"]["status"]) == (
             True,
             {"unreadable": "the node does not answer"},

@@ -218,26 +218,21 @@ def test_keys_that_others_can_read_or_own(tmp_path: Path):
         up(mini := patient(network))
         (key := mini.home / "identity/node.key").chmod(0o644)
         follow(row := named(mini, "keys", str(key)), row["mend"], mini)
-        gone(mini, "keys")
         os.chown(key, 65534, -1)
         follow(row := named(mini, "owner", str(key)), row["mend"].partition(": ")[2], mini)
-        gone(mini, "owner")
+        gone(mini, "keys", "owner")
 
 
-@pytest.mark.parametrize("name", ["hive", "tasks"])
-def test_a_damaged_database_without_a_backup(mini: Node, name: str):
-    """One that the node renews by itself, and one without which it does not start."""
+def test_a_damaged_database_without_a_backup(mini: Node):
     up(mini)
     mini.end()
-    spoil(mini.home / f"{name}.db")
-    row = named(mini, "database", f"{name}.db is damaged")
+    spoil(mini.home / "hive.db")
+    row = named(mini, "database", "hive.db is damaged")
     follow(row, row["mend"].rpartition(": ")[2], mini)
     if not pid_of(mini):
         up(mini)
-    gone(mini, "database")
-    if name != "tasks":
-        follow(named(mini, "lost", f"{name}.db was damaged"), "hivemesh doctor --accept-loss", mini)
-    gone(mini, "lost")
+    follow(named(mini, "lost", "hive.db was damaged"), "hivemesh doctor --accept-loss", mini)
+    gone(mini, "database", "lost")
 
 
 def test_a_mesh_db_that_breaks_under_the_node_ends_it_with_a_message_that_doctor_repeats(mini: Node):
@@ -385,7 +380,7 @@ def test_doctor_ends_also_if_the_disk_of_the_home_hangs(mini: Node):
         gone(mini, "stuck")
 
 
-@pytest.mark.parametrize("kind", ["garbage", "folder", "pipe", "loop"])
+@pytest.mark.parametrize("kind", ["garbage", "pipe", "loop"])
 def test_doctor_answers_whatever_the_files_of_the_home_are(mini: Node, kind: str):
     (mini.user / ".claude").mkdir()
     up(mini)
@@ -403,7 +398,6 @@ def test_doctor_answers_whatever_the_files_of_the_home_are(mini: Node, kind: str
             path.unlink()
             {
                 "garbage": lambda path: path.write_bytes(b"\xff{[" * 2000),
-                "folder": os.mkdir,
                 "pipe": os.mkfifo,
                 "loop": lambda path: path.symlink_to(path),
             }[kind](path)

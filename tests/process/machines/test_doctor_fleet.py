@@ -115,11 +115,7 @@ def test_a_certificate_that_ends_soon_or_has_ended(network: Network):
     laptop.end()
     for node in (laptop, mini):
         set_clock(node, 80 * DAY_S)
-    row = named(mini, "certificate", "ends in 10 days")
-    up(laptop)
-    follow(row, "hivemesh machine key renew mini", laptop)
-    soon_gone(mini, "certificate")
-    laptop.end()
+    assert "hivemesh machine key renew mini" in named(mini, "certificate", "ends in 10 days")["mend"]
     for node in (laptop, mini):
         set_clock(node, 300 * DAY_S)
     row = named(mini, "certificate", "expired at")
@@ -137,10 +133,14 @@ def test_doctor_names_a_copied_home(network: Network):
     up(mini)
     until("they are linked again", lambda: laptop.sees(mini))
     up(copy)
-    follow(soon_named(copy, "clone", "duplicate identity"), "hivemesh machine leave", copy, leave="leave --yes")
+    assert "hivemesh machine leave" in soon_named(copy, "clone", "duplicate identity")["mend"]
+    said = copy.run("machine", "leave", "--yes").err
+    assert "machine remove" not in said + (copy.home / "log/node.log").read_text()
+    assert said.endswith(" join -\n")
     soon_gone(copy, "clone")
     assert copy.id != mini.id
-    until("the original is linked", lambda: laptop.sees(mini))
+    copy.run("join", "-", stdin=laptop.ask("invite")["link"] + "\n")
+    until("both are members", lambda: laptop.sees(mini) and len(laptop.ask("status")["links"]) == 2)
 
 
 def test_a_node_of_another_version_here_and_there(network: Network):

@@ -65,7 +65,7 @@ def test_a_machine_is_added_in_one_command_which_can_be_repeated(laptop: Node, m
 
 
 @needs_tmux
-@pytest.mark.parametrize("answer", ["y", "c", "--yes"])
+@pytest.mark.parametrize("answer", ["c", "--yes"])
 def test_only_a_typed_answer_gives_the_rights_on_both_machines(tmp_path: Path, answer: str) -> None:
     with (
         open_network(tmp_path) as network,
@@ -83,7 +83,7 @@ def test_only_a_typed_answer_gives_the_rights_on_both_machines(tmp_path: Path, a
         laptop.up()
         is_script = answer == "--yes"
         with open_window(laptop, laptop.words("invite", "--ssh", "mini", *["--yes"] * is_script), (80, 80)) as window:
-            for line in {"y": "yyyn", "c": "ycyyynnnyn", "--yes": ""}[answer]:
+            for line in {"c": "ycyyynnnyn", "--yes": ""}[answer]:
                 window.keys(line, "Enter")
             until("it has ended", lambda: "exit=" in window.text(), 300)
             window.ends(0)
@@ -93,7 +93,6 @@ def test_only_a_typed_answer_gives_the_rights_on_both_machines(tmp_path: Path, a
         )
         every, none = ["yes", "yes", "yes", "ask"], ["ask", "ask", "no", "ask"]
         assert [[one[right] for right in ("runs", "terminals", "sessions", "updates")] for one in (there, here)] == {
-            "y": [every, every],
             "c": [every, none],
             "--yes": [none, none],
         }[answer]

@@ -4,15 +4,17 @@ from __future__ import annotations
 
 import shutil
 from collections.abc import Iterator
+from contextlib import suppress
+from typing import Any
 
 import pytest
 
+from mesh.base.errors import MeshError
 from node.base.home.paths import find_home
 from node.cli.client import call
 from node.cli.commands.machine.remove_leave import namesake_notes
 from tests.fakes.ports import free_port
 from tests.fakes.screens import Terminal
-from tests.features.machines.test_members import state, status
 from tests.process.nodes import Network, Node, open_network, until
 
 
@@ -20,6 +22,17 @@ from tests.process.nodes import Network, Node, open_network, until
 def network(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Network]:
     with open_network(tmp_path_factory.mktemp("members")) as found:
         yield found
+
+
+def state(here: Node, there: Node) -> str:
+    return str(here.peer(there).get("state"))
+
+
+def status(node: Node) -> dict[str, Any]:
+    """What ``status`` says, asked over the socket itself; empty while nothing answers."""
+    with suppress(MeshError):
+        return dict(call(find_home(str(node.home), {}), "status", timeout_s=10))
+    return {}
 
 
 def warned(node: Node, word: str) -> bool:
@@ -134,6 +147,8 @@ def test_a_machine_leaves_in_order_and_stays_gone(network: Network) -> None:
     after = guest.ask("machine", "key", "show")
     assert (after["mesh"], guest.ask("machine", "list")) == (left["mesh"], [])
     assert after["node"] != before["node"]
+    assert status(host)["mesh"]["members"] == 2
+    assert "left this mesh" in host.fault("machine", "connect", "guest", "127.0.0.1:1", code=2)["message"]
     late.up("--runs", "mine")
     until("late knows", lambda: late.sees(host) and state(late, guest) == "gone")
     guest.end()

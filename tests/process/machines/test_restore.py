@@ -5,8 +5,6 @@ from __future__ import annotations
 import shutil
 from pathlib import Path
 
-import pytest
-
 from tests.process.nodes import open_network, until
 
 
@@ -26,8 +24,7 @@ def test_uninstalling_the_old_computer_leaves_the_new_one_in_the_fleet(tmp_path:
         until("the new computer is linked", lambda: new.sees(witness) and witness.sees(old))
 
 
-@pytest.mark.parametrize("ending", ["leave", "uninstall"])
-def test_a_copied_home_is_noticed_by_both_and_nothing_flaps(tmp_path: Path, ending: str):
+def test_a_copied_home_is_noticed_by_both_and_nothing_flaps(tmp_path: Path):
     """cp -a of a home, both running: the witness keeps its first link, it and the copy say what to do."""
     with open_network(tmp_path) as network:
         witness, first = network.mesh("witness", "first")
@@ -53,13 +50,5 @@ def test_a_copied_home_is_noticed_by_both_and_nothing_flaps(tmp_path: Path, endi
             assert "duplicate identity" in (home / "log" / "node.log").read_text()
         assert first.ask("status")["node"]["boot"] != boot
 
-        if ending == "uninstall":
-            assert "machine remove" not in " ".join(copy.run("self", "uninstall", "--yes").out.split())
-            assert witness.sees(first)
-            return
-        said = copy.run("machine", "leave", "--yes")
-        assert "machine remove" not in said.err + (copy.home / "log" / "node.log").read_text()
-        assert said.err.endswith(" join -\n")
-        until("the copy is alone", lambda: copy.run("machine", "list", "--json", code=None).out.strip() == "[]")
-        copy.run("join", "-", stdin=witness.ask("machine", "invite")["link"] + "\n")
-        until("both are members", lambda: witness.sees(first) and len(witness.ask("status")["links"]) == 2)
+        assert "machine remove" not in " ".join(copy.run("self", "uninstall", "--yes").out.split())
+        assert witness.sees(first)

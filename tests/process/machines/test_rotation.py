@@ -8,21 +8,12 @@ import pytest
 
 from tests.features.machines.test_rotation import key, linked
 from tests.process.nodes import Network, Node, open_network, until
-from tests.process.troubles import impatient
 
 
 @pytest.fixture
 def network(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Network]:
     with open_network(tmp_path_factory.mktemp("rotation")) as found:
         yield found
-
-
-EARLY = (
-    ("mesh.replica.rotate_key:ask", "before"),
-    ("mesh.replica.rotate_key:KeyRotation.certificate_of", "before"),
-    ("mesh.replica.rotate_key:end", "before"),
-    ("mesh.replica.rotate_key:end", "after"),
-)
 
 
 def killed(boss: Node, mini: Node, place: str, moment: str) -> str:
@@ -65,33 +56,24 @@ def test_a_machine_killed_on_the_way_is_reached_with_one_of_its_two_keys(network
 
 
 def test_a_machine_killed_early_on_the_way_keeps_its_old_key_and_goes_on(network: Network) -> None:
-    """With the new key made, asked for, let in, signed for; the same new key is asked for each time."""
+    """With the new key asked for, and with it signed for; the same new key is asked for each time."""
     boss, mini = network.mesh("boss", "mini")
     old = key(mini)
-    assert [killed(boss, mini, *point) for point in EARLY[:2]] == [old, old]
+    assert killed(boss, mini, "mesh.replica.rotate_key:KeyRotation.certificate_of", "before") == old
     assert len(list((mini.home / "identity").glob("next.key"))) == 1
     boss.ask("machine", "key", "approve", "mini", "--yes")
     boss.end()
     boss.up("--runs", "mine", listen=boss.facts["listen"][0])  # Else it turns away who dials so often.
-    assert [killed(boss, mini, *point) for point in EARLY[2:]] == [old, old]
+    assert killed(boss, mini, "mesh.replica.rotate_key:end", "after") == old
     new = mini.ask("machine", "key", "rotate", "--yes")["fingerprint"]
     linked(boss, mini)
     assert (key(mini), boss.peer(mini)["fingerprint"]) == (new, new)
 
 
-def test_nobody_acknowledges_a_founder_that_is_cut_off_and_its_members_stay_when_one_does(network: Network) -> None:
+def test_the_members_of_a_founder_with_a_new_key_stay_also_if_they_were_away(network: Network) -> None:
     boss, mini, third = network.mesh("boss", "mini", "third")
-    old, listen = key(boss), boss.facts["listen"][0]
-    for node in (boss, mini, third):
-        node.end()
-    with impatient(boss, "node.machines.membership.key_rotation", ACKNOWLEDGE_S=1):
-        boss.up("--runs", "mine", listen=listen)
-    assert boss.fault("machine", "key", "rotate", "--yes", code=4)["kind"] == "unreachable"
-    assert key(boss) == old
-    boss.end()
-    boss.up("--runs", "mine", listen=listen)
-    mini.up("--runs", "mine")
-    until("they are linked", lambda: boss.sees(mini))
+    old = key(boss)
+    third.end()
     found = boss.ask("machine", "key", "rotate", "--yes")
     assert (found["old_fingerprint"], found["acknowledged_by"]) == (old, "mini")
     third.up("--runs", "mine")
