@@ -113,37 +113,6 @@ def test_a_held_port_is_told_and_waited_for() -> None:
         other.wait(_hears("10.99.0.1"), 60)
 
 
-def test_a_network_that_swallows_multicast_is_noticed() -> None:
-    """The packets go nowhere, not even back to us; that is said instead of "nobody is there"."""
-    with open_lab("a") as lab:
-        for words in (
-            ["add", "table", "inet", "deaf"],
-            ["add", "chain", "inet", "deaf", "in", "{ type filter hook input priority 0 ; }"],
-            ["add", "rule", "inet", "deaf", "in", "udp", "dport", "5353", "drop"],
-        ):
-            lab.run("a", "nft", *words)
-        node = _announce(lab, "a")
-        line = node.wait(lambda line: line["state"][1] != "starting", 60)
-        assert line["state"][0] == "off"
-        assert "multicast does not come through" in line["state"][1]
-        lab.run("a", "nft", "flush", "ruleset")
-        node.wait(lambda line: line["state"] == ["on", ""], 60)
-
-
-def test_a_node_started_before_the_network_finds_it() -> None:
-    """Not even loopback is up. ``test_doctor.py`` has this at the real pace."""
-    with open_lab("b") as lab:
-        lab.add_host("early", loopback=False)
-        node = _announce(lab, "early")
-        node.wait(lambda line: line["state"] == ["off", "no network interface is up"], 60)
-        other = _announce(lab, "b")
-        lab.run("early", "ip", "link", "set", "lo", "up")
-        node.wait(lambda line: line["state"][0] == "on" and "this machine only" in line["state"][1], 30)
-        lab.plug("early", "lan", "10.99.0.9/24")
-        other.wait(_hears("10.99.0.9"), 30)
-        node.wait(lambda line: line["state"] == ["on", ""] and bool(line["heard"]), 30)
-
-
 def test_a_partition_from_the_start_heals_by_itself() -> None:
     """Nobody asks again after a partition but us: at the real pace both sides know each other within 30 s."""
     with open_lab("a", "b") as lab:

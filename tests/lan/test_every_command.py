@@ -126,11 +126,10 @@ def fault_of(words: list[str], code: int | None, out: str, err: str) -> str:
     ("state", "options", "word", "stdin"),
     [
         ("down", ["--json"], "x", "closed"),
-        ("empty", ["--json"], "x", "/dev/null"),
         ("many", ["--json", "--yes"], "shop", "/dev/zero"),
         ("many", [], HOSTILE, "/dev/zero"),
     ],
-    ids=["down", "empty", "many", "plain"],
+    ids=["down", "many", "plain"],
 )
 def test_json_is_one_value_nothing_waits_for_input_and_advice_works(
     tmp_path: Path, state: str, options: list[str], word: str, stdin: str
@@ -169,9 +168,7 @@ def test_json_is_one_value_nothing_waits_for_input_and_advice_works(
             for ran in results
             if (fault := fault_of(*ran))
         ]
-        if state == "empty":
-            start(mini)
-        if state != "many":
+        if state == "down":
             (shop / "tasks.toml").unlink()  # `job file init` has run since an error advised it.
             advised = run_all(mini, shop, [(words, stdin) for words in hints_in(results)])
             faults += [

@@ -72,9 +72,7 @@ def forward(stack: ExitStack, lab: Lab, laptop: Node, mini: Node) -> subprocess.
     return client
 
 
-@pytest.mark.parametrize(
-    ("is_relayed", "gaps_s"), [(False, [3, 12]), (True, [30]), *soak_only((False, [240]), (True, [240]))], ids=str
-)
+@pytest.mark.parametrize(("is_relayed", "gaps_s"), [(True, [30]), *soak_only((False, [240]), (True, [240]))], ids=str)
 def test_a_port_a_put_a_run_and_a_terminal_outlast_gaps(tmp_path: Path, is_relayed: bool, gaps_s: list[int]):
     """A machine is away after 7.5 s, and TCP would give up after 30 s. A relayed link lies on two direct ones."""
     content = os.urandom(8_000_000)

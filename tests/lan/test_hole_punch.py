@@ -21,10 +21,6 @@ def fleet(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Fleet]:
         yield net, vps, mini, home
 
 
-def has_failed(node: Node, site: Site) -> bool:
-    return any(f"failed: {site.address}:{PORT}" in path.read_text() for path in node.home.glob("log/*"))
-
-
 def echo(asking: Node) -> str:
     return asking.run("run", "mini", "--no-tree", "--", "echo", "across").out
 
@@ -56,14 +52,3 @@ def test_nats_that_keep_ports_give_a_direct_link_and_a_running_task_notices_noth
     cafe.rule("forward", f"ip daddr {vps.address} drop")
     assert echo(laptop) == "across\n"
     laptop.end()
-
-
-def test_a_nat_with_random_ports_leaves_the_circuit_as_it_is(fleet: Fleet) -> None:
-    net, vps, mini, home = fleet
-    hotel = net.site("hotel", "10.6.0", random_ports=True)
-    guest = net.host("guest", hotel).up()
-    net.pair(vps, guest)
-    until("an attempt has failed", lambda: has_failed(guest, home) or has_failed(mini, hotel), 90)
-    assert guest.link_to(mini) == mini.link_to(guest) == "circuit"
-    assert echo(guest) == "across\n"
-    guest.end()

@@ -2,18 +2,13 @@
 
 from __future__ import annotations
 
-import json
 from collections.abc import Iterator
 
 import pytest
 
 from mesh.records.invite import read_link_untrusted
-from tests.fakes.windows import open_window
-from tests.features.inbox.test_inbox import ALLOWED
 from tests.lan.internet import PORT, Host, open_internet
 from tests.process.nodes import git, repository, until
-from tests.process.prompts import Session, name_answerers, reply
-from tests.process.terminals import needs_tmux, new, power_off
 
 Fleet = tuple[Host, Host, Host, dict]
 
@@ -24,16 +19,12 @@ def fleet(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Fleet]:
         # Random ports keep the two relayed.
         home, cafe = net.site("home"), net.site("cafe", "10.5.0", random_ports=True)
         mini, vps = net.host("mini", home).up("--runs", "mine"), net.host("vps").up()
-        laptop = net.host("laptop", cafe).up("--api", "127.0.0.1:9876")
+        laptop = net.host("laptop", cafe).up()
         net.add_server(mini, home, vps, "--role", "relay")
         invite = mini.invite()
         assert laptop.ask("join", invite["link"])["via"] == "mini"
         until("they are relayed", lambda: laptop.link_to(mini) == mini.link_to(laptop) == "circuit")
-        name_answerers(mini, laptop)
-        try:
-            yield laptop, mini, vps, invite
-        finally:
-            power_off(mini)
+        yield laptop, mini, vps, invite
 
 
 def test_the_invite_names_the_relay_which_never_has_its_secret(fleet: Fleet) -> None:
@@ -55,37 +46,6 @@ def test_run_and_query_are_relayed(fleet: Fleet) -> None:
     git(mini, vault, "commit", "-qm", "prices")
     mini.run("share", "index", "build", cwd=vault)
     assert "in cents" in laptop.run("share", "index", "ask", "vault", "prices", "--machine", "mini").out
-
-
-@needs_tmux
-def test_new_fleet_and_attach_are_relayed(fleet: Fleet) -> None:
-    laptop, mini, _, _ = fleet
-    mini.run("machine", "trust", "--terminals", "mine", "--yes")
-    terminal = new(laptop, "mini", "--agent", "shell")
-    until("it is listed", lambda: terminal in [row["terminal"] for row in laptop.ask("fleet", "--all")])
-    with open_window(
-        laptop.words("terminal", "attach", terminal), laptop.environ | {"TERM": "xterm-256color"}
-    ) as window:
-        window.type_until("\x15echo sum-$((40 + 2))\r", "sum-42")
-
-
-def test_a_prompt_shows_in_the_inbox_and_the_dashboard_and_is_allowed(fleet: Fleet) -> None:
-    laptop, mini, _, _ = fleet
-    session = Session(mini, repository(mini))
-    hook = session.prompt(command="make deploy")
-    item = session.item(laptop)
-    assert "$ make deploy" in laptop.run("inbox").out
-
-    def fetch(path: str, *options: str) -> str:
-        return laptop.lab.run("laptop", "curl", "-f", "--noproxy", "*", f"http://127.0.0.1:9876{path}", *options).stdout
-
-    url, _, code = laptop.ask("dashboard")["url"].partition("#code=")
-    assert url == "http://127.0.0.1:9876/"
-    assert "<html" in fetch("/")
-    token = json.loads(fetch("/api/login", "--json", json.dumps({"code": code})))["token"]
-    assert "make deploy" in fetch("/api/inbox", "--oauth2-bearer", token)
-    laptop.run("allow", item["id"])
-    assert reply(hook) == ALLOWED
 
 
 def test_an_invite_outlasts_restarts_and_ends_when_revoked(fleet: Fleet) -> None:

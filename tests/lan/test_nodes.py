@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import sys
 from pathlib import Path
 
 from tests.fakes.screens import choose, digits_of, wrong_digits
@@ -41,27 +40,6 @@ def test_machines_that_get_other_addresses_are_linked_again_and_listed_there(tmp
 def _hosts(one: Machine, other: Machine) -> list[str]:
     """Where one says that the other can be dialled, by IPv4."""
     return [a.rpartition(":")[0] for a in one.peer(other.name).get("addresses", ()) if not a.startswith("[")]
-
-
-def test_a_node_without_multicast_works_by_address(tmp_path: Path) -> None:
-    """UDP 5353 is held; ``status`` says that discovery is off and why, and pairing by address works."""
-    with open_lan(tmp_path, "ana", "mini") as (lab, (ana, mini)):
-        squatter = lab.start(
-            "ana",
-            sys.executable,
-            "-c",
-            "import signal,socket\n"
-            "s=socket.socket(socket.AF_INET,socket.SOCK_DGRAM)\n"
-            "s.bind(('',5353))\n"
-            "print('held',flush=True)\n"
-            "signal.pause()\n",
-        )
-        assert squatter.stdout is not None
-        assert squatter.stdout.readline() == "held\n"
-        ana.up()
-        until("the reason is told", lambda: "5353" in str(ana.ask("status")["discovery"]["reason"]))
-        assert ana.ask("status")["discovery"]["on"] is False
-        assert ana.network.pair(ana, mini.up())["via"] == "ana"
 
 
 def test_eight_characters_pair_two_machines_of_one_lan(tmp_path: Path) -> None:

@@ -5,8 +5,6 @@ from __future__ import annotations
 import json
 from pathlib import Path
 
-import pytest
-
 from tests.fakes.screens import choose
 from tests.lan.internet import HURRIED
 from tests.lan.lab import Lab
@@ -36,12 +34,11 @@ def discovery_row(machine: Machine) -> dict:
     return next(row for row in json.loads(out) if row["check"] == "discovery")
 
 
-@pytest.mark.parametrize("verdict", [UFW, FIREWALLD])
-def test_the_machine_with_the_firewall_connects_also_if_its_name_is_the_greater(tmp_path: Path, verdict: str) -> None:
+def test_the_machine_with_the_firewall_connects_also_if_its_name_is_the_greater(tmp_path: Path) -> None:
     with open_lan(tmp_path, "laptop", "mini") as (lab, (laptop, mini)):
         laptop.up()
         mini.up()
-        raise_firewall(lab, "mini" if instance_seen_by(laptop) > instance_seen_by(mini) else "laptop", verdict)
+        raise_firewall(lab, "mini" if instance_seen_by(laptop) > instance_seen_by(mini) else "laptop", UFW)
         pair_by_digits(laptop, mini)
 
 

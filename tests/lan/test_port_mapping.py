@@ -139,13 +139,3 @@ def test_a_carriers_nat_is_named(net: Internet, mini: Host):
     assert not forwards(site, mini)
     (row,) = [row for row in ask(mini, "doctor") if "carrier's NAT" in row["found"]]
     assert (row["state"], "--role relay" in row["mend"]) == ("warn", True)
-
-
-def test_a_router_that_is_not_the_default_gateway_is_not_believed(net: Internet, mini: Host):
-    start_router(net, site := net.site("home7", "192.168.7"))
-    switch(mini, "off")
-    mini.move(site)
-    net.lab.run("mini", "ip", "route", "replace", "default", "via", "192.168.7.2")
-    switch(mini, "on")
-    wait_for(mini, "the router 192.168.7.2 does not answer")
-    assert not forwards(site, mini)

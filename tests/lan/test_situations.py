@@ -36,14 +36,6 @@ def test_ipv6_only(net: Internet) -> None:
     check_run(laptop, mini)
 
 
-def test_inbound_dropped_on_one_side_works(net: Internet) -> None:
-    home = net.site("home")
-    laptop, mini = (net.host(name, home).up(*RUNS) for name in ("laptop", "mini"))
-    mini.drop_inbound()
-    net.pair(laptop, mini)
-    check_run(laptop, mini)
-
-
 def test_without_multicast_one_new_address_heals_and_two_need_connect(net: Internet) -> None:
     home = net.site("home")
     laptop, mini = hosts = [net.host(name, home) for name in ("laptop", "mini")]

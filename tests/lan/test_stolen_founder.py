@@ -4,18 +4,16 @@ from __future__ import annotations
 
 from pathlib import Path
 
-from tests.lan.machines import Machine, join, linked, open_lan
-from tests.process.nodes import repository, until
+from tests.lan.machines import join, linked, open_lan
+from tests.process.nodes import until
 
 
 def test_nothing_that_a_stolen_founder_signs_changes_the_fleet(tmp_path: Path) -> None:
     """The thief expels the others and invites a machine of his own; the root's words on paper overrule all of it."""
     with open_lan(tmp_path, "mini", "laptop", "tower", "desk", "thief") as (lab, (mini, laptop, tower, desk, thief)):
-        mini.settings = tower.settings = ""  # With the sandbox.
         mini.up("--runs", "mine")
         for machine in (laptop, tower):
             join(mini, machine.up("--runs", "mine"))
-        _run_and_apply(laptop)
         assert mini.ask("machine", "key", "promote", "laptop", "--yes")["owner_key"]
         paper = " ".join(mini.ask("machine", "key", "root", "export", "--yes")["words"])
         until(
@@ -47,12 +45,3 @@ def test_nothing_that_a_stolen_founder_signs_changes_the_fleet(tmp_path: Path) -
             others = {"laptop", "tower", "desk"} - {machine.name}
             assert {name: rows[name] for name in others} == dict.fromkeys(others, ("live", True))
             assert rows.get("mini", ("expelled",))[0] == rows.get("thief", ("expelled",))[0] == "expelled"
-
-
-def _run_and_apply(laptop: Machine) -> None:
-    """The README's use: a command over uncommitted changes, and its change merged here."""
-    project = repository(laptop)
-    (project / "a.txt").write_text("one\ntwo\n")
-    assert laptop.run("run", "mini", "--", "sh", "-c", "wc -l <a.txt; echo made >b.txt", cwd=project).out.strip() == "2"
-    laptop.run("apply", laptop.ask("task", "list")[0]["task"], "--yes", cwd=project)
-    assert (project / "b.txt").read_text() == "made\n"

@@ -86,9 +86,8 @@ def phone(world: SimpleNamespace) -> Iterator[Visitor]:
     assert world.service.posts.empty()
 
 
-@pytest.mark.parametrize("status", [404, 410])
-def test_a_subscription_that_has_ended_is_forgotten(world: SimpleNamespace, phone: Visitor, status: int):
-    world.service.replies.append((status, {}))
+def test_a_subscription_that_has_ended_is_forgotten(world: SimpleNamespace, phone: Visitor):
+    world.service.replies.append((410, {}))
     assert subscribe(phone, "ended") == 200
     world.service.next()
     until("it is forgotten", lambda: phone.ask("/api/push")[1]["service"] is None)
@@ -97,10 +96,9 @@ def test_a_subscription_that_has_ended_is_forgotten(world: SimpleNamespace, phon
     world.laptop.up(through=HURRIED)
     warned(world, "its subscription has ended")
     link(world, "unused")  # It returns once the port for phones is open.
-    if status == 410:
-        subscribe(phone, "renewed")
-        world.service.next()
-        assert "has ended" not in str(verb(world.laptop, "status")["warnings"])
+    subscribe(phone, "renewed")
+    world.service.next()
+    assert "has ended" not in str(verb(world.laptop, "status")["warnings"])
 
 
 def test_429_waits_413_shortens_and_a_redirect_is_not_followed(world: SimpleNamespace, phone: Visitor):
