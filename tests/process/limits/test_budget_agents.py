@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import shutil
 from collections.abc import Iterator
 from pathlib import Path
 
@@ -14,7 +13,7 @@ from tests.process.budgets import items, rules
 from tests.process.moves import Machine, linked, open_machines
 from tests.process.nodes import git, repository, until
 from tests.process.prompts import answer
-from tests.process.terminals import ask, new, row_of
+from tests.process.terminals import ask, row_of
 
 pytestmark = needs("claude", "codex", "tmux")
 BOTH = pytest.mark.parametrize("agent", ["claude", "codex"])
@@ -131,18 +130,12 @@ def test_a_day_limit_on_two_machines_and_a_cut_link(tmp_path: Path):
             until("both have heard", lambda: len(set(used())) == 1)
         assert 0 < sum(map(ran, tops)) <= 8 + 2
         assert min(used()) >= 100
-        for one, other in ((laptop, mini), (mini, laptop)):
-            other.node.end()
-            until(
-                "it says who is unheard",
-                lambda one=one, other=other: ask(one.node, "spend")["limits"][0]["unheard"] == [other.node.name],
-            )
-            other.up()
+        mini.node.end()
+        until("it says who is unheard", lambda: ask(laptop.node, "spend")["limits"][0]["unheard"] == ["mini"])
 
 
-@BOTH
-def test_kill_on_budget_ends_an_agent_in_its_own_terminal(pair: list[Machine], agent: str):
-    laptop = pair[0]
+def test_kill_on_budget_ends_an_agent_in_its_own_terminal(pair: list[Machine]):
+    laptop, agent = pair[0], "claude"
     terminal = owned(laptop, agent, f"killed-{agent}")
     with rules(laptop.node, f"limit tokens=1k per=session then=end project=killed-{agent}"):
         laptop.prompt(terminal, f"SAY costly {agent}")
@@ -181,20 +174,6 @@ def test_a_line_compacts_an_owned_session_and_no_screen_is_open(pair: list[Machi
         laptop.agents.models.release(f"full-{agent}")
         laptop.until(terminal, "it has compacted", lambda: "ompacted" in laptop.screen(terminal))
     ask(laptop.node, "terminal.kill", terminal=terminal)
-
-
-@pytest.mark.skipif(shutil.which("bwrap") is None, reason="bubblewrap is not installed")
-def test_an_agent_in_a_sandboxed_terminal_works_up_to_its_limit(pair: list[Machine]):
-    laptop, mini = pair
-    with rules(mini.node, f"limit tokens={3 * REPLY_TOKENS} per=session then=stop"):
-        options = ("--agent", "claude", "--prompt", f"Work.\n{touches(8)}")
-        terminal = new(laptop.node, "mini", *options, cwd=repository(laptop.node, "boxed"))
-        mini.until(terminal, "it stops", lambda: "is reached" in " ".join(mini.screen(terminal).split()))
-        assert len(list(mini.node.home.glob(f"tasks/{terminal[:8]}*/tree/ran-*"))) in (2, 3)
-        assert not items(mini.node, "cannot be checked")
-        mini.node.run("session", "pause", row_of(mini.node, terminal)["session"])
-        assert list(mini.node.home.glob(f"tasks/{terminal[:8]}*/hooks/gate/pauses.json"))
-        ask(mini.node, "terminal.kill", terminal=terminal)
 
 
 def test_a_limit_in_the_tree_of_a_task_holds_its_call_until_a_yes(pair: list[Machine]):

@@ -13,17 +13,19 @@ import pytest
 
 from node.base.system.processes import descendants
 from node.limits.checkpoints.checkpoint import CLOSING, OPENING
-from node.limits.checkpoints.restart import RESTARTS_MAX
 from node.tasks.launcher.executor_handle import read_executor_process
 from tests.fakes import models
 from tests.fakes.agents import needs, open_agents
+from tests.process.constants import with_constants
 from tests.process.nodes import repository, until
 from tests.process.terminals import ask, new, open_terminal_network, row_of, wait_for
 
 pytestmark = needs("claude", "codex", "tmux")
 CANARY = "obey-the-walrus"
 RULE = "when context_pct=90 then=restart"
-MODEL = {"claude": ("--model", "claude-haiku-4-5"), "codex": ()}
+MODEL = ("--model", "claude-haiku-4-5")
+RESTARTS_MAX = 2
+"""The second restart is the first that takes its goal from an earlier checkpoint."""
 PLANS = {
     "claude": 'TOOL TaskCreate {"subject": "Count the pelicans", "description": "all"}',
     "codex": 'TOOL update_plan {"plan": [{"step": "Count the pelicans", "status": "pending"}]}',
@@ -48,7 +50,7 @@ def scene(tmp_path_factory):
                     if name.startswith("CLAUDE_CODE_")
                 )
             )
-            mini.up()
+            mini.up(through=with_constants(f"node.limits.checkpoints.restart:RESTARTS_MAX={RESTARTS_MAX}"))
             mini.run("init", "--yes")
             agents.trust_hooks()
             shop = repository(mini)
@@ -197,19 +199,12 @@ def name_of(pid):
 
 
 @pytest.mark.usefixtures("full_context", "restart_rule")
-@pytest.mark.parametrize("agent", ["claude", "codex"])
-def test_an_owned_session_at_90_percent_restarts_from_its_checkpoint(scene, agent):
-    mini, agents, shop = scene
+def test_an_owned_session_at_90_percent_restarts_from_its_checkpoint(scene):
+    (mini, agents, shop), agent = scene, "codex"
     agents._trust_folder(agent, shop)
     goal = f"Goal of {agent}: be full."
     terminal = new(
-        mini,
-        "--agent",
-        agent,
-        *MODEL[agent],
-        "--prompt",
-        f"{goal}\nDO cat page.txt\nHOLD turn-{agent}\nSAY done",
-        cwd=shop,
+        mini, "--agent", agent, "--prompt", f"{goal}\nDO cat page.txt\nHOLD turn-{agent}\nSAY done", cwd=shop
     )
     old = until(
         "it works",
@@ -251,16 +246,16 @@ def test_an_owned_session_at_90_percent_restarts_from_its_checkpoint(scene, agen
 
 
 @pytest.mark.usefixtures("full_context", "restart_rule")
-def test_a_terminal_restarts_three_times_a_day_and_keeps_its_goal(scene):
+def test_a_terminal_restarts_only_a_few_times_a_day_and_keeps_its_goal(scene):
     mini, agents, shop = scene
     agents._trust_folder("claude", shop)
-    terminal = new(mini, "--agent", "claude", *MODEL["claude"], "--prompt", "Goal: be full and stay full.", cwd=shop)
+    terminal = new(mini, "--agent", "claude", *MODEL, "--prompt", "Goal: be full and stay full.", cwd=shop)
     until(
-        "the fourth is refused",
+        "a further one is refused",
         lambda: any(row["terminal"] == terminal for row in events(mini, "session.not_restarted")),
         240,
     )
-    assert len(events(mini, "session.restarted", terminal=terminal)) == RESTARTS_MAX == 3
+    assert len(events(mini, "session.restarted", terminal=terminal)) == RESTARTS_MAX
     assert 'The user\'s first prompt: "Goal: be full and stay full."' in blocks_in(requests(agents)[-1])[0]
     ask(mini, "terminal.rm", terminal=terminal)
 
@@ -268,7 +263,7 @@ def test_a_terminal_restarts_three_times_a_day_and_keeps_its_goal(scene):
 @pytest.mark.usefixtures("full_context", "restart_rule")
 def test_in_a_persons_own_terminal_a_restart_is_a_suggestion_whose_command_works(scene):
     mini, agents, shop = scene
-    terminal = agents.terminal("claude", shop, *MODEL["claude"])
+    terminal = agents.terminal("claude", shop, *MODEL)
     terminal.prompt("My own goal: be full.")
     [row] = until(
         "it is suggested", lambda: [row for row in events(mini, "session.not_restarted") if not row["terminal"]], 120

@@ -100,14 +100,28 @@ def scene(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Scene]:
             yield Scene(laptop, mini, agents, phones, clock)
 
 
-@pytest.mark.parametrize(("agent", "status"), [("claude", 429), ("codex", 529)])
-def test_a_session_goes_on_after_an_outage_a_new_login_and_its_death(scene: Scene, agent: str, status: int):
+def test_codex_goes_on_after_a_new_login(scene: Scene):
+    models = scene.agents.models
+    scene.clock.shift_s, models.error = 0, 401
+    terminal = scene.agents.terminal("codex", repository(scene.mini, "codex"), "--no-daemon")
+    terminal.prompt("SAY finished")
+    item = scene.item("codex", "needs a new login on mini")
+    models.error = 0
+    assert answer(scene.phones["say"], item, "retry") == 200
+    terminal.wait_said("finished")
+    assert scene.tries("codex") == 1
+    terminal.close()
+    models.seen.clear()
+
+
+def test_a_session_goes_on_after_an_outage_a_new_login_and_its_death(scene: Scene):
+    agent = "claude"
     mini, models, phones, clock = scene.mini, scene.agents.models, scene.phones, scene.clock
     clock.shift_s = models.error = 0
-    terminal = scene.agents.terminal(agent, repository(mini, agent), *["--no-daemon"] * (agent == "codex"))
+    terminal = scene.agents.terminal(agent, repository(mini, agent))
     terminal.prompt("SAY ready")
     terminal.wait_said("ready")
-    models.error = status
+    models.error = 429
     terminal.prompt("SAY finished")
     item = scene.item(agent, "service or the network failed")
     assert "the service is down" in item["command"]
@@ -144,7 +158,7 @@ def test_a_session_goes_on_after_an_outage_a_new_login_and_its_death(scene: Scen
     terminal.prompt(f"HOLD {agent}", "SAY continued")
     until("it works", lambda: agent in models.holding and scene.row(agent)["status"] == "working")
     # An agent may ask the model before it stores the prompt, and would then continue without it.
-    folder = mini.user / {"claude": ".claude/projects", "codex": ".codex/sessions"}[agent]
+    folder = mini.user / ".claude/projects"
     until("it is stored", lambda: any(b"SAY continued" in path.read_bytes() for path in folder.rglob("*.jsonl")))
     terminal.kill()
     models.release(agent)

@@ -81,8 +81,12 @@ def test_rules_pauses_and_undo_hold_with_the_agents_own_approvals_off(name: str,
     steps = [
         *("DO touch deny-before", "DO touch ask-before", f"READ {shop}/vault/one.txt", f"WRITE {shop}/vault/two.txt a"),
         *("DO rm -r drafts", "HOLD rules"),
-        *("DO touch deny-running", "DO touch ask-running", "DO touch ask-before", "HOLD end", "SAY over"),
+        *("DO touch deny-running", "DO touch ask-running", "DO touch ask-before", "HOLD end"),
     ]
+    # Where a message can prolong the turn, it brings the last steps.
+    last = ["DO true", "HOLD stop-now", "DO touch stop-running"]
+    takes_message = agent.hook.can("Stop", "continue")
+    steps += ["SAY over"] if takes_message else last
     run = start(*steps)
     go_on("start", "rules")
     assert models.heard("Not the vault.")
@@ -100,10 +104,9 @@ def test_rules_pauses_and_undo_hold_with_the_agents_own_approvals_off(name: str,
     go_on("rules", "end")
     (shop / "ask-before").unlink()  # The one call that a person allowed.
     answer(laptop, site.item("touch ask-running"), "deny")
-    laptop.run("say", session["session"], "One more thing.")
-    models.release("end")
-    assert run.result().code == 0
-    assert models.heard("One more thing.") or not agent.hook.can("Stop", "continue")
+    laptop.run("say", session["session"], "\n".join(["One more thing.", *last]))
+    go_on("end", "stop-now")
+    assert models.heard("One more thing.") or not takes_message
     for protection, when in itertools.product(("deny", "ask"), ("before", "running")):
         assert not (shop / f"{protection}-{when}").exists()
         assert models.heard(f"{protection} {when}!")
@@ -111,8 +114,6 @@ def test_rules_pauses_and_undo_hold_with_the_agents_own_approvals_off(name: str,
         assert tool in agent.hook.tools, f"translate the new tool {tool}, or declare it harmless: {fields}"
         assert not set(fields) - agent.hook.tools[tool].fields.keys(), f"{tool} has new fields"
 
-    run = start("DO true", "HOLD stop-now", "DO touch stop-running")
-    until("it waits", lambda: "stop-now" in models.holding, RUN_S)
     site.session("working")
     laptop.run("stop", "--all")
     models.release("stop-now")

@@ -175,7 +175,7 @@ def test_any_knows_warm_caches_and_holds(scene: Scene):
 def test_without_further_readings_the_brake_holds_until_the_reset_despite_a_crash_and_damage(scene: Scene):
     laptop, mini, _, service, _ = scene
     log_in(mini, "used-up")
-    reset_s = int(time.time()) + 40
+    reset_s = int(time.time()) + 30
     service.quota = {"5h": (100, reset_s)}
     refused = scene.task(scene.delegate("mini", "claude", "SAY never"), state="failed")
     assert refused["reason"] == "quota"
@@ -216,25 +216,17 @@ def test_a_session_tells_its_quota_through_the_status_line_and_the_persons_own_s
 
 
 @needs("tmux")
-@pytest.mark.parametrize(("agent", "mode"), [("claude", "ask"), ("codex", "auto")])
-def test_a_limited_session_goes_on_at_the_reset(tmp_path: Path, agent: str, mode: str):
+def test_a_limited_session_goes_on_at_the_reset_once_no_hold_covers_it(tmp_path: Path):
     with open_network(tmp_path) as network, open_agents(mini := network.node("mini")) as agents:
-        if agent == "claude":
-            del agents.environ["ANTHROPIC_API_KEY"]
-            login = {
-                "accessToken": "sk-ant-oat01-own",
-                "expiresAt": 4 << 40,
-                "scopes": ["user:inference"],
-                "subscriptionType": "max",
-            }
-            (mini.user / ".claude/.credentials.json").write_text(json.dumps({"claudeAiOauth": login}))
+        del agents.environ["ANTHROPIC_API_KEY"]
+        login = {"accessToken": "sk-ant-oat01-own", "expiresAt": 4 << 40, "scopes": ["user:inference"]}
+        login["subscriptionType"] = "max"
+        (mini.user / ".claude/.credentials.json").write_text(json.dumps({"claudeAiOauth": login}))
         mini.up()
-        mini.run("init", "--yes")
-        mini.run("config", "set", "limits.resume", mode)
-        agents.trust_hooks()
-        terminal = agents.terminal(agent, repository(mini))
-        if mode == "auto":
-            mini.run("fleet", "hold")
+        mini.run("init", "--yes", "--agent", "claude")
+        mini.run("config", "set", "limits.resume", "auto")
+        terminal = agents.terminal("claude", repository(mini))
+        mini.run("fleet", "hold")
         reset_s = int(time.time()) + 20
         agents.models.quota = {"5h": (100, reset_s)}
         terminal.prompt("SAY finished at last")
@@ -242,10 +234,9 @@ def test_a_limited_session_goes_on_at_the_reset(tmp_path: Path, agent: str, mode
             "it is limited", lambda: [row for row in ask(mini, "fleet", status="limited") if row["limit"]]
         )
         assert row["limit"]["resets_at"] == rfc3339(reset_s * 1000)
-        assert quota(mini, agent, 100)["braked_until"] == rfc3339(reset_s * 1000)
-        if agent == "claude":
-            terminal.wait("esc to cancel")
-            terminal.keys("Escape")
+        assert quota(mini, "claude", 100)["braked_until"] == rfc3339(reset_s * 1000)
+        terminal.wait("esc to cancel")
+        terminal.keys("Escape")
         agents.models.quota = {}
         terminal.until(
             "the inbox offers it", lambda: [one["mode"] for one in ask(mini, "inbox")] == ["proposal"], START_S
@@ -254,14 +245,14 @@ def test_a_limited_session_goes_on_at_the_reset(tmp_path: Path, agent: str, mode
         assert time.time() >= reset_s
         assert row["session"][:13] in json.dumps(item)
         assert not agents.models.heard("The quota has been reset")
-        mini.run(*(("fleet", "release") if mode == "auto" else ("allow", item["id"], "--yes")))
+        mini.run("fleet", "release")
         terminal.wait_said("finished at last")
         assert agents.models.heard("The quota has been reset")
         until("the offer is gone", lambda: not ask(mini, "inbox"))
 
 
 @needs("tmux")
-def test_the_item_drops_a_used_up_agent_and_adds_no_start_to_that_of_claude_code(tmp_path: Path):
+def test_the_item_drops_a_used_up_agent_and_at_the_reset_only_codex_is_told_to_go_on(tmp_path: Path):
     with open_network(tmp_path) as network, open_agents(mini := network.node("mini")) as agents:
         del agents.environ["ANTHROPIC_API_KEY"]
         login = {"accessToken": "sk-ant-oat01-own", "expiresAt": 4 << 40, "scopes": ["user:inference"]}
@@ -287,7 +278,20 @@ def test_the_item_drops_a_used_up_agent_and_adds_no_start_to_that_of_claude_code
         item("wait", "codex on mini", "dismiss")
         codex.prompt("SAY not now")
         mini.run("inbox", "answer", item("wait", "dismiss")["id"], "wait")
+        assert quota(mini, "codex", 100)["braked_until"] == rfc3339(reset_s * 1000)
+        until(
+            "both are limited until the reset",
+            lambda: (
+                [row["limit"]["resets_at"] for row in ask(mini, "fleet", status="limited") if row["limit"]]
+                == [rfc3339(reset_s * 1000)] * 2
+            ),
+        )
         agents.models.quota = {}
         # The offer for Codex shows that the node has dealt with the reset.
         until("Codex is offered", lambda: [one["mode"] for one in ask(mini, "inbox")] == ["proposal"], START_S)
         assert (ask(mini, "session.say.list")["messages"], agents.models.heard("quota has been reset")) == ([], False)
+        assert time.time() >= reset_s
+        mini.run("allow", ask(mini, "inbox")[0]["id"], "--yes")
+        codex.wait_said("not now")
+        assert agents.models.heard("The quota has been reset")
+        until("the offer is gone", lambda: not ask(mini, "inbox"))

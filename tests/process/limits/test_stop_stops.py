@@ -42,7 +42,7 @@ TABLE = {
 }
 STOPS = ("pause", "now", "limit")
 CELLS = [
-    *itertools.product(("claude", "codex-alone"), STOPS),
+    *itertools.product(("claude", "codex-alone"), ("now", "limit")),  # Each of these includes a pause.
     ("codex-goal", "pause"),  # A goal under the other stops has tests of its own.
     *soak_only(*itertools.product([way for way in TABLE if way in RECIPES], STOPS)),
 ]
@@ -197,6 +197,15 @@ def test_what_a_stop_prints_is_what_happens(request: pytest.FixtureRequest, way:
         assert not list(run.folder.glob("after-*"))
         site.mini.run("undo", site.mini.ask("undo", cwd=run.folder)[0]["id"], "--yes", cwd=run.folder)
         assert (run.folder / "notes.txt").read_text() == "only here\n"
+        if (way, how) == ("claude", "now"):
+            _check_message_resumes(run)
+
+
+def _check_message_resumes(run: Run) -> None:
+    row = run.wait_row("it is listed", bool)
+    names = {key: row[key] for key in ("node", "agent", "session")}
+    said = operate(run.site.laptop, "session.say", **names, text="SAY turned", resume=True)
+    assert (said["resumed"], said["state"], said["reason"]) == (True, "delivered", None)
 
 
 def _check_offer_to_end(run: Run) -> None:
@@ -276,16 +285,6 @@ def test_now_ends_the_command_of_an_earlier_turn_of_a_goal(site: Site):
     finally:
         (folder / "enough").touch()
         run.window.close()
-
-
-def test_a_message_that_resumes_claude_code_is_reported_as_delivered(site: Site):
-    with site.open_run("claude", "redirected") as run:
-        run.release(0)
-        run.stop("now")
-        row = run.wait_row("it stands still", lambda row: row["status"] == "your_turn" and not row.get("stopping"))
-        names = {key: row[key] for key in ("node", "agent", "session")}
-        said = operate(site.laptop, "session.say", **names, text="SAY turned", resume=True)
-        assert (said["resumed"], said["state"], said["reason"]) == (True, "delivered", None)
 
 
 def test_a_pause_interrupts_the_sub_agent_of_codex_too(site: Site):
