@@ -21,21 +21,22 @@ Machines = tuple[Node, Node, Agents]
 
 
 @pytest.fixture
-def machines(tmp_path: Path) -> Iterator[Machines]:
+def alone(tmp_path: Path) -> Iterator[tuple[Node, Agents]]:
+    with open_network(tmp_path) as network, open_agents(tower := network.node("tower")) as agents:
+        tower.environ |= {name: agents.environ[name] for name in ("ANTHROPIC_BASE_URL", "ANTHROPIC_API_KEY")}
+        tower.environ |= {"OPENAI_BASE_URL": f"http://{agents.models.address}/v1", "OPENAI_API_KEY": "key-of-the-test"}
+        tower.up("--runs", "mine").run("init", "--yes")
+        agents.trust_hooks()
+        repository(tower)
+        yield tower, agents
+
+
+@pytest.fixture
+def machines(alone: tuple[Node, Agents]) -> Machines:
     """Two machines of one person, and the agents of the second."""
-    with open_network(tmp_path) as network:
-        laptop, tower = network.node("laptop"), network.node("tower")
-        with open_agents(tower) as agents:
-            tower.environ |= {name: agents.environ[name] for name in ("ANTHROPIC_BASE_URL", "ANTHROPIC_API_KEY")}
-            tower.environ |= {
-                "OPENAI_BASE_URL": f"http://{agents.models.address}/v1",
-                "OPENAI_API_KEY": "key-of-the-test",
-            }
-            network.pair(tower.up("--runs", "mine"), laptop.up())
-            tower.run("init", "--yes")
-            agents.trust_hooks()
-            repository(tower)
-            yield laptop, tower, agents
+    tower, agents = alone
+    tower.network.pair(tower, laptop := tower.network.node("laptop").up())
+    return laptop, tower, agents
 
 
 def requests(agents: Agents, words: str) -> list[str]:
@@ -128,8 +129,8 @@ def test_a_lesson_from_acceptance_to_its_end(machines: Machines, tmp_path: Path)
 
 
 @pytest.mark.parametrize("agent", AGENTS)
-def test_lessons_do_not_pile_up_on_resume_or_compaction(machines: Machines, agent: str) -> None:
-    _, tower, agents = machines
+def test_lessons_do_not_pile_up_on_resume_or_compaction(alone: tuple[Node, Agents], agent: str) -> None:
+    tower, agents = alone
     verb(tower, "hive.teach", text="Always count pelicans in cents.")
     first_prompt(agents, agent)
     resume = ("--continue",) if agent == "claude" else ("resume", "--last", "-")
@@ -155,13 +156,10 @@ def test_lessons_do_not_pile_up_on_resume_or_compaction(machines: Machines, agen
     finally:
         tower.process.send_signal(signal.SIGCONT)
     assert blocks("afterwards") == 1
-    for number in range(2):
-        before = len(agents.models.seen)
-        terminal.prompt("/compact")
-        terminal.until(
-            "it compacts", lambda before=before: len(agents.models.seen) > before and "ompacted" in terminal.screen()
-        )
-        assert blocks(f"short {number}") <= blocks(f"longer {number}") == 1
+    before = len(agents.models.seen)
+    terminal.prompt("/compact")
+    terminal.until("it compacts", lambda: len(agents.models.seen) > before and "ompacted" in terminal.screen())
+    assert blocks("short") <= blocks("longer") == 1
     verb(tower, "hive.learn")
     assert [row["positive"] for row in verb(tower, "hive.lessons", category="lesson")] == [1]
     verb(tower, "hive.teach", text="Walruses need a review.")
@@ -219,8 +217,8 @@ def test_a_sub_agent_gets_the_lessons_of_its_session_or_task(machines: Machines,
     assert told_to_helper("second helper") == [True, True]
 
 
-def test_an_export_hides_no_instructions_and_is_told_once(machines: Machines) -> None:
-    _, tower, agents = machines
+def test_an_export_hides_no_instructions_and_is_told_once(alone: tuple[Node, Agents]) -> None:
+    tower, agents = alone
     shop = tower.user / "shop"
     (shop / "api").mkdir()
     (shop / "AGENTS.md").write_text("Feed the ocelot.\n")

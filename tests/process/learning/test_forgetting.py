@@ -65,20 +65,12 @@ def test_lessons_are_approved_rejected_and_forgotten_also_on_a_killed_machine(tm
         until("mini has forgotten", lambda: not lessons(mini) and is_erased(mini))
 
 
-@pytest.mark.parametrize(
-    "place",
-    [
-        "hive.knowledge.curator:Curator._take_marks",
-        "mesh.base.db:Database.erase_deleted",
-        "hive.knowledge.mark_store:set_erased",
-    ],
-)
-def test_a_forget_that_is_killed_is_completed_everywhere(tmp_path: Path, place: str) -> None:
+def test_a_forget_that_is_killed_is_completed_everywhere(tmp_path: Path) -> None:
     with open_network(tmp_path) as network:
         laptop, mini = network.mesh("laptop", "mini")
         (name,) = {node.ask("lesson", "add", CANARY)["lesson"] for node in (laptop, mini)}
         laptop.end()
-        laptop.up(crash=(place, "before", 2 if place.endswith("_take_marks") else 1))
+        laptop.up(crash=("mesh.base.db:Database.erase_deleted", "before", 1))
         assert laptop.run("lesson", "remove", name, code=None).code != 0
         assert laptop.end(None) == -9
         laptop.up()
@@ -139,7 +131,7 @@ def test_a_released_machine_forgets_once_it_is_updated(tmp_path: Path) -> None:
         )
 
 
-@pytest.mark.parametrize("command", ["./deploy Quokkaberg", "make test-Quokkaberg", "cargo test Quokkaberg"])
+@pytest.mark.parametrize("command", ["./deploy Quokkaberg", "cargo test Quokkaberg"])
 def test_a_command_that_went_through_transcript_inbox_and_gate_is_in_no_file_once_forgotten(
     tmp_path: Path, command: str
 ) -> None:

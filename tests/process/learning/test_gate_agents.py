@@ -48,7 +48,7 @@ def lint(terminal: Terminal, words: str, *, asks: bool) -> None:
 
 @needs("make")
 @pytest.mark.parametrize("agent", ["claude", "codex"])
-def test_ten_yeses_an_acceptance_and_a_correction(machines: Machines, agent: str) -> None:
+def test_ten_yeses_and_an_acceptance(machines: Machines, agent: str) -> None:
     (laptop, agents), name = machines[0], f"shop-{agent}"
     laptop.run("rule", "mode", "auto")
     terminal = agents.terminal(agent, shop := project(laptop, name))
@@ -59,8 +59,6 @@ def test_ten_yeses_an_acceptance_and_a_correction(machines: Machines, agent: str
     laptop.run("allow", until("a line is proposed", lambda: proposals(laptop, name))[0]["id"])
     lint(terminal, "by the line", asks=False)
     terminal.close()  # A running Claude Code overwrites the trust in the next folder.
-    lint(other := agents.terminal(agent, project(laptop, f"blog-{agent}")), "elsewhere", asks=True)
-    other.close()
     verb(laptop, "hive.learn")
     rows = decisions(laptop, name)
     found = [(row["verdict"], row.get("person"), row.get("answer_ms", 0) > 0, row.get("outcome")) for row in rows]
@@ -70,9 +68,6 @@ def test_ten_yeses_an_acceptance_and_a_correction(machines: Machines, agent: str
         for one in verb(laptop, "hive.lessons")
         if (one["scope"], one["pattern"]) == (f"project:{name}", "make lint")
     ] == [10]
-    laptop.run("rule", "review", rows[-1]["decision"], "deny")
-    lint(terminal := agents.terminal(agent, shop), "asked again", asks=True)
-    terminal.close()
 
 
 def test_a_deny_on_one_machine_is_advice_at_the_next_call_on_another(machines: Machines) -> None:

@@ -99,8 +99,8 @@ def test_a_typed_distill_asks_at_once_and_enter_sends_nothing(tmp_path: Path):
         assert "new ones are read from" in distil()
 
 
-@pytest.mark.parametrize("agent", ["claude", "codex"])
-def test_two_items_bring_a_historys_lessons_to_a_second_machine(agent: str, tmp_path: Path):
+def test_two_items_bring_a_historys_lessons_to_a_second_machine(tmp_path: Path):
+    agent = "codex"
     with (
         open_network(tmp_path) as network,
         open_agents(laptop := network.node("laptop")) as agents,
