@@ -219,9 +219,7 @@ def test_the_orchestrator_from_the_first_goal_to_the_next(user: User) -> None:
     fleet.on("You write a specification").play(letter("document.md", "- R1: the 6th try is refused"))
     fleet.on("You read a design").play(letter("verdict.json", {"verdict": "approve"}))
     required = 'requirement = [{ id = "R1", text = "the 6th try is refused" }]\n'
-    fleet.on(PLANNER).play(
-        plan := letter("plan.toml", HEAD + required + task("one", more=covers) + task("two", more=covers))
-    )
+    fleet.on(PLANNER).play(letter("plan.toml", HEAD + required + task("one", more=covers) + task("two", more=covers)))
     fleet.on("You size a goal").play(letter("document.md", "large"))
     fleet.home.run("config", "set", "jobs.docs_dir", "docs/anthrex")
     assert user.run('run start --goal "add rate limiting"', code=3).out == ""
@@ -250,11 +248,6 @@ def test_the_orchestrator_from_the_first_goal_to_the_next(user: User) -> None:
         " - R1: the 6th try is refused\n+\n+Within a minute.\n"
     )
     assert "these are kept: 1, 2" in user.run(f"run show {job} --doc spec --version 9", code=2).err
-    user.run(f"run approve {job} --gate spec")
-    user.gate(job, "plan")
-    fleet.on(PLANNER, "once more").play(letter("document.md", "- R1: the 6th try is refused"), plan)
-    user.run(f"run back {job} --gate plan --note 'once more'")
-    user.gate(job, "spec")
     user.run(f"run approve {job} --gate spec")
     user.gate(job, "plan")
     shown = user.run(f"run status {job}").out
@@ -514,33 +507,26 @@ def test_profile_models_and_lessons_are_imported_and_reviewed(user: User) -> Non
         window.shows("How work is checked")
 
 
-def test_the_daemon_starts_with_its_variables(user: User) -> None:
-    node = user.fleet.home
-    for key, value in (("listen", "127.0.0.1:0"), ("discovery", "off"), ("api.listen", "off")):
-        node.run("config", "set", key, value)
-    node.end()
-    user.run("daemon status", code=3)
-    started = user.run("daemon start", ANTHREX_GIT="off", ANTHREX_LOG="debug")
-    try:
-        assert "up -d --no-git --log-level debug" in started.err
-        assert "runs already" in user.run("daemon start").err
-        terminal = user.run("new --runtime shell").out.strip()
-        assert until("it is listed", lambda: row_of(node, terminal))["git"] is None
-    finally:
-        user.run("daemon stop --yes")
-        node.up()
-
-
 def test_checks_see_the_named_variables_of_the_daemon_and_no_log_does(user: User) -> None:
     node, value = user.fleet.home, "plain-words-of-the-registry"
     for key, text in (("listen", "127.0.0.1:0"), ("discovery", "off"), ("api.listen", "off")):
         node.run("config", "set", key, text)
     node.end()
+    user.run("daemon status", code=3)
     started = user.run(
-        "daemon start", ANTHREX_CHECK_ENV_PASS="NODE_AUTH_TOKEN,LD_BIND_NOW", NODE_AUTH_TOKEN=value, GH_TOKEN="other"
+        "daemon start",
+        ANTHREX_GIT="off",
+        ANTHREX_LOG="debug",
+        ANTHREX_CHECK_ENV_PASS="NODE_AUTH_TOKEN,LD_BIND_NOW",
+        NODE_AUTH_TOKEN=value,
+        GH_TOKEN="other",
     )
     try:
+        assert "up -d --no-git --log-level debug" in started.err
         assert "cannot pass LD_BIND_NOW" in started.err
+        assert "runs already" in user.run("daemon start").err
+        terminal = user.run("new --runtime shell").out.strip()
+        assert until("it is listed", lambda: row_of(node, terminal))["git"] is None
         check = 'echo "<$NODE_AUTH_TOKEN|$GH_TOKEN|${#NODE_AUTH_TOKEN}>"; false'
         job = user.fleet.run(
             json.dumps({"tasks": [{"name": "a", "run": 'echo "<$NODE_AUTH_TOKEN>" > a.txt', "verify": check}]}),

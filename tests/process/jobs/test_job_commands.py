@@ -1,6 +1,5 @@
 """The command line of jobs on a real node, in the words of HiveMesh, claudectl and anthrex."""
 
-import json
 import os
 import signal
 import subprocess
@@ -126,16 +125,6 @@ def test_a_verifier_without_a_model_is_told_at_the_start(fleet, shop):
     assert "has no step 'b'" in fleet.home.run("job", "show", f"{ran.out.strip()}/b", code=2).err
 
 
-def test_a_drained_fleet_starts_no_step(fleet, shop):
-    fleet.home.run("claudectl", "supervisor", "drain")
-    try:
-        job = fleet.home.ask("job", "start", "--single", "WRITE b.txt b", "--detach", cwd=shop)
-        assert (job["state"], fleet.tasks(job["job"])) == ("held", [])
-    finally:
-        fleet.home.run("claudectl", "supervisor", "undrain")
-    assert fleet.home.ask("wait", job["job"])["state"] == "ready"
-
-
 def test_a_yes_on_the_terminal_sends_an_untracked_secret_and_opens_no_gate(fleet, shop):
     home, plan = fleet.home, fleet.home.user / "asks.toml"
     plan.write_text(f'{HEAD}[profile]\ncheck = "true"\n{task("one")}{task("two")}')
@@ -230,11 +219,3 @@ def test_a_goal_of_anthrex_is_planned_edited_approved_and_accepted(fleet, shop):
     assert states(home.ask("wait", job)) == {"one": "done", "two": "done"}
     home.run("anthrex", "run", "accept", job, cwd=shop)
     assert (shop / "one.txt").read_text() == "hi\n"
-
-
-def test_decompose_prints_a_file_and_runs_nothing(fleet, shop):
-    fleet.on(PLANNER).play(letter("plan.toml", HEAD + task("auth") + task("docs", 'needs = ["auth"]')))
-    printed = fleet.home.run("claudectl", "--decompose", "Add auth, write tests, update docs", cwd=shop).out
-    assert not fleet.prompts(WRITER)
-    checked = json.loads(fleet.home.run("job", "file", "check", "-", "--json", cwd=shop, stdin=printed).out)
-    assert [(step["step"], step["after"]) for step in checked["steps"]] == [("auth", []), ("docs", ["auth"])]

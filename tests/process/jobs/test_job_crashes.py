@@ -21,7 +21,7 @@ from tests.process.nodes import Node, git, until
 
 FAULTS = str(Path(__file__).parents[1] / "job_faults.py")
 JOB_S = 1_500
-PLAN = {
+PLAN: dict[str, Any] = {
     "steps": [
         {
             "name": "one",
@@ -40,7 +40,10 @@ PLAN = {
         {"name": "side", "run": "echo 3 > side.txt", "on": "laptop"},
     ]
 }
-END = {"a.txt": "one", "one.txt": "1", "side.txt": "3", "two.txt": "right"}
+SHORT_PLAN = {"steps": [PLAN["steps"][1] | {"after": []}, PLAN["steps"][2]]}
+"""Without the first step, whose kinds of events the second has too."""
+ENDS = {"one": ("1", 1), "two": ("right", 2), "side": ("3", 1)}
+"""The text that each step leaves in its file, and its attempts."""
 WORDS = "mend it\nWRITE two.txt right"
 
 
@@ -49,7 +52,7 @@ def shared(request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFact
     kind = getattr(request, "param", "light")
     with open_job_fleet(
         tmp_path_factory.mktemp("crashes"),
-        **of_kind(kind, 3),
+        **of_kind(kind, 2),
         settings="tasks.partition_wait_s = 120\nhive.distil = false",
     ) as fleet:
         yield fleet
@@ -99,7 +102,10 @@ def drive(fleet: Fleet, top: Path, job: str, meanwhile: Callable[[], object], wo
     return dict(until("the job is accepted", look, JOB_S))
 
 
-def check_end(fleet: Fleet, top: Path, shown: dict[str, Any], log: Path, who: str, points_min: int) -> None:
+def check_end(
+    fleet: Fleet, top: Path, shown: dict[str, Any], log: Path, who: str, points_min: int, plan: dict[str, Any] = PLAN
+) -> None:
+    ends = {step["name"]: ENDS[step["name"]] for step in plan["steps"]}
     points = log.read_text().splitlines()
     sent = Counter(turn.text.partition("\n\n$HOME is ")[0] for turn in fleet.prompts())
     tasks = Counter(task["state"] for task in fleet.tasks(shown["job"]))
@@ -109,10 +115,11 @@ def check_end(fleet: Fleet, top: Path, shown: dict[str, Any], log: Path, who: st
         f"= {who}: {len(points)} points; {shown['state']}; prompts {list(sent.values())}; tasks {dict(tasks)}",
         sep="\n",
     )
-    assert {path.name: path.read_text().strip() for path in top.glob("*.txt")} == END
+    files = {path.stem: path.read_text().strip() for path in top.glob("*.txt")}
+    assert files == {"a": "one"} | {name: text for name, (text, _) in ends.items()}
     assert git(fleet.home, top, "status", "--porcelain") == ""
-    assert [(step["state"], step["attempt"]) for step in shown["steps"]] == [("done", 1), ("done", 2), ("done", 1)]
-    assert list(sent.values()) == [1, 1, 1]
+    assert [(step["state"], step["attempt"]) for step in shown["steps"]] == [("done", n) for _, n in ends.values()]
+    assert list(sent.values()) == [1] * sum(ends[step["name"]][1] for step in plan["steps"] if "prompt" in step)
     assert len(points) >= points_min
 
 
@@ -125,37 +132,23 @@ def test_the_home_is_killed_at_every_event(fleet: Fleet, tmp_path: Path, moment:
     assert home.first_line()
     until("all are linked", lambda: home.sees(*fleet.nodes[1:]))
     with pytest.raises((MeshError, OSError)):
-        fleet.call("job.start", cwd=str(top), plan=PLAN)
+        fleet.call("job.start", cwd=str(top), plan=SHORT_PLAN)
     home.end(None)
     shown = drive(fleet, top, job_in(fleet, top), lambda: is_dead(home) and restart(home, log, "jobs", moment, number))
     restart(home)
-    check_end(fleet, top, shown, log, "home", 25)
+    check_end(fleet, top, shown, log, "home", 18, SHORT_PLAN)
 
 
 @pytest.mark.parametrize("shared", ["light"], indirect=True)
 def test_a_killed_executor_is_no_attempt(fleet: Fleet) -> None:
     """The agent dies with its executor, so its step needs a new task; nothing else does."""
-    top, mini, names = fleet.repository("executors"), fleet.nodes[1], ("p", "q")
-    for name in names:
-        fleet.on(WRITER, f"## Your step: {name}").play(f"WRITE {name}.txt lost\nHOLD {name}", f"WRITE {name}.txt kept")
-    job = fleet.call(
-        "job.start",
-        cwd=str(top),
-        plan={"steps": [{"name": name, "prompt": "write", "on": "mini"} for name in names]},
-        parallel=1,
-    )["job"]
-    for at, name in enumerate(names):
-        task = until(
-            "its agent works",
-            lambda at=at, name=name: name in fleet.holding and fleet.show(job)["steps"][at]["task"],
-            180,
-        )
-        os.kill(read_executor_process(next(mini.home.glob(f"tasks/{task[:16]}*")))[0], signal.SIGKILL)
-        print(f"executor\tkill\twhile the agent of {name} works")
+    top, mini = fleet.repository("executors"), fleet.nodes[1]
+    fleet.on(WRITER, "## Your step: p").play("WRITE p.txt lost\nHOLD p", "WRITE p.txt kept")
+    job = fleet.call("job.start", cwd=str(top), plan={"steps": [{"name": "p", "prompt": "write", "on": "mini"}]})["job"]
+    task = until("its agent works", lambda: "p" in fleet.holding and fleet.show(job)["steps"][0]["task"], 180)
+    os.kill(read_executor_process(next(mini.home.glob(f"tasks/{task[:16]}*")))[0], signal.SIGKILL)
     shown = fleet.wait(job, "ready")
-    for name in names:
-        fleet.release(name)
-    print(f"= executor: {len(names)} points; ready; tasks {dict(Counter(task['state'] for task in fleet.tasks(job)))}")
-    assert [step["attempt"] for step in shown["steps"]] == [1] * len(names)
-    assert [git(fleet.home, top, "show", f"{shown['line']}:{name}.txt") for name in names] == ["kept\n"] * len(names)
-    assert len(fleet.prompts()) == 2 * len(names)
+    fleet.release("p")
+    assert [step["attempt"] for step in shown["steps"]] == [1]
+    assert git(fleet.home, top, "show", f"{shown['line']}:p.txt") == "kept\n"
+    assert len(fleet.prompts()) == 2

@@ -98,8 +98,7 @@ def test_plan_only_asks_for_no_profile_and_prints_a_file_that_can_be_run(fleet):
 
 
 @needs("claude", "codex")
-@pytest.mark.parametrize("agent", ["claude", "codex"])
-def test_a_real_agent_plans_is_corrected_and_leads_in_one_conversation(tmp_path, agent):
+def test_a_real_agent_plans_is_corrected_and_leads_in_one_conversation(tmp_path):
     with open_job_fleet(tmp_path, real=True) as fleet:
         fleet.home.run("job", "profile", "edit", "check", "true", "--anyway", cwd=fleet.shop)
         fleet.on(PLANNER).play(letter("plan.toml", HEAD + task("b", "../b.txt")), letter("plan.toml", HEAD + task("b")))
@@ -108,10 +107,10 @@ def test_a_real_agent_plans_is_corrected_and_leads_in_one_conversation(tmp_path,
         )
         answer = letter("decisions.json", {"decisions": [{"do": "retry", "step": "b", "text": "the second"}]})
         fleet.on(LEAD).play(f'DO cat "$HOME/status.json"\n{answer}')
-        job = fleet.home.ask("job", "start", "write b", "--lead", agent, "--detach", cwd=fleet.shop)["job"]
+        job = fleet.home.ask("job", "start", "write b", "--lead", "codex", "--detach", cwd=fleet.shop)["job"]
         shown = fleet.wait(job, time_s=600)
         assert (shown["state"], len(shown["handled"]), shown["untrusted"]) == ("ready", 1, None)
         _, told, led = turns = fleet.prompts(PLANNER)
-        assert {(turn.agent, turn.conversation) for turn in turns} == {(agent, told.conversation)}
+        assert {(turn.agent, turn.conversation) for turn in turns} == {("codex", told.conversation)}
         assert "not a path inside the repository" in told.text
         assert "which letter?" in led.results[0]

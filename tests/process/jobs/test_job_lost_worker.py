@@ -2,6 +2,7 @@
 
 import signal
 
+from tests.process.constants import with_constants
 from tests.process.jobs import WRITER, kill_tasks, open_job_fleet
 from tests.process.nodes import until
 
@@ -27,6 +28,9 @@ def test_after_a_reboot_in_its_first_step_a_job_finishes_alone_within_its_budget
 def test_the_charge_for_a_worker_that_stays_away_is_shown_and_lowered_when_it_is_back(tmp_path):
     with open_job_fleet(tmp_path, 2, settings="hive.distil = false\ntasks.partition_wait_s = 30") as fleet:
         worker = fleet.nodes[1].process
+        fleet.home.end()
+        fleet.home.up(through=with_constants("node.jobs.work.run:LEASE_SLACK_S=-29"))  # A lease of one second.
+        until("they are linked", lambda: fleet.home.sees(fleet.nodes[1]))
         fleet.on(WRITER).play("DO true\nHOLD away", "WRITE one.txt done")
         job = fleet.start(ONE + 'on = "mini"\n', "--budget-usd", "5")
         until("its agent works", lambda: "away" in fleet.holding and fleet.show(job)["steps"][0]["name"], 120)

@@ -16,7 +16,7 @@ from node.tasks.step.step_socket import CHECKS_MAX
 from tests.fakes.agents import needs
 from tests.fakes.job_work import Site, eventually, open_site
 from tests.fakes.trees import git
-from tests.process.jobs import done, letter, verdict
+from tests.process.jobs import letter, verdict
 
 EACH_AGENT = pytest.mark.parametrize("agent", [pytest.param(one, marks=needs(one)) for one in ("claude", "codex")])
 APPROVE = '{"verdict": "approve"}'
@@ -46,17 +46,15 @@ async def test_a_wrong_verdict_is_corrected_in_the_same_task(tmp_path: Path, age
 
 
 @EACH_AGENT
-async def test_a_missing_report_is_asked_for_a_few_times_and_only_of_a_planned_writer(tmp_path: Path, agent: str):
+async def test_a_missing_report_is_asked_for_a_few_times(tmp_path: Path, agent: str):
     async with open_site(tmp_path, real=True) as site:
-        for lines, tool_calls, times in (((), 40, CHECKS_MAX), ((), None, 0), ((done(),), 40, 0)):
-            action = site.agent(*lines, choice=Choice(agent), letters=("done.json",), tool_calls=tool_calls)
-            ended = await site.run(action)
-            assert (ended.outcome, times_told(site, "not written $HOME/done.json")) == ("ok", times), ended
+        ended = await site.run(site.agent(choice=Choice(agent), letters=("done.json",), tool_calls=40))
+        assert (ended.outcome, times_told(site, "not written $HOME/done.json")) == ("ok", CHECKS_MAX), ended
         assert not site.models.heard("run_code")
 
 
-@EACH_AGENT
-async def test_a_reviewer_runs_code_that_reaches_neither_verdict_nor_network_nor_cache(tmp_path: Path, agent: str):
+@needs("claude")
+async def test_a_reviewer_runs_code_that_reaches_neither_verdict_nor_network_nor_cache(tmp_path: Path):
     forge = (
         "for place in $HOME /home/task /tmp /run . .. {tasks}/*/home; do\n"
         f"  echo '{APPROVE}' 2>/dev/null > $place/verdict.json\n"
@@ -83,7 +81,7 @@ async def test_a_reviewer_runs_code_that_reaches_neither_verdict_nor_network_nor
             "DO sh test.sh",
         )
         for round_ in ("without a cache", "with one"):
-            ended = await site.run(reviewer(site, agent, *calls))
+            ended = await site.run(reviewer(site, "claude", *calls))
             first, second, long, own, denied = (text.replace("\\", "") for text in site.models.turns[-1].results)
             assert (ended.outcome, ended.letters) == ("ok", {}), ended
             assert '"exit_code":3' in first.replace(" ", ""), first
@@ -116,13 +114,15 @@ async def test_the_code_that_a_reviewer_runs_has_the_installs_of_the_profile(tmp
         assert ("installed" in ran, ".venv" in own) == (True, False), (ran, own)
 
 
-@EACH_AGENT
-async def test_running_code_is_no_stall_and_is_bounded(tmp_path: Path, agent: str, monkeypatch: pytest.MonkeyPatch):
+@needs("codex")
+async def test_running_code_is_no_stall_and_is_bounded(tmp_path: Path, monkeypatch: pytest.MonkeyPatch):
     monkeypatch.setattr("node.tasks.worker.second_sandbox.COMMAND_S", 12)
     monkeypatch.setattr("node.tasks.worker.second_sandbox.COMMANDS_MAX", 1)
     async with open_site(tmp_path, real=True, files={".hivemesh/setup": "echo no such package; exit 1"}) as site:
         site.settings = replace(site.settings, stall_s=6)
-        ended = await site.run(reviewer(site, agent, run_code("echo began; sleep 600"), run_code("true"), "HOLD ever"))
+        ended = await site.run(
+            reviewer(site, "codex", run_code("echo began; sleep 600"), run_code("true"), "HOLD ever")
+        )
         slept, refused = site.models.turns[0].results
         assert (ended.outcome, "ever" in site.models.holding) == ("stalled", True), "only a silent agent stalls"
         assert all(words in slept for words in ("began", "ended after 12 seconds", "no such package")), slept

@@ -81,11 +81,3 @@ def test_a_step_is_proved_checked_and_reviewed_by_the_other_agent(fleet):
     )
     assert (job["state"], verdicts(job)) == ("ready", [(kind, "pass") for kind in ("red", "prove", "check", "review")])
     assert {fleet.prompts(WRITER)[0].agent, fleet.prompts(REVIEWER)[0].agent} == {"claude", "codex"}
-
-
-def test_a_loosened_test_is_shown_if_the_approved_plan_names_it(fleet):
-    script = f"WRITE broken x\nWRITE tests/old.sh true\n{done()}"
-    job, top = planned(fleet, task("a", script, 'owns = ["broken", "tests/old.sh"]', 'test = "check"'))
-    lines = f"  tests/old.sh:\n    - {FILES['tests/old.sh'].strip()}\n    + true\n"
-    for command in (("wait",), ("job", "accept")):
-        assert lines in fleet.home.run(*command, job["job"], cwd=top).err

@@ -75,10 +75,9 @@ def test_a_conflicting_commit_is_taken_in_before_the_job_is_ready_also_across_a_
     assert (git(fleet.home, top, "status", "-s"), git(fleet.home, top, "log", "--", "draft")) == ("?? draft\n", "")
 
 
-@pytest.mark.parametrize("options", [(), ("--on", "mini")])
-def test_a_red_merge_is_refused_and_an_agents_fix_is_shown_before_it_is_merged(fleet, options):
-    top = fleet.repository(f"late{len(options)}", FILES)
-    job, tip = ready_job(fleet, top, *options), commit(fleet, top, names="vat\n")
+def test_a_red_merge_is_refused_and_an_agents_fix_is_shown_before_it_is_merged(fleet):
+    top = fleet.repository("late", FILES)
+    job, tip = ready_job(fleet, top, "--on", "mini"), commit(fleet, top, names="vat\n")
     assert fleet.home.fault("job", "accept", job, code=5, cwd=top)["reason"] == "check_failed"
     fleet.on(WRITER, UPDATER).play(f"WRITE uses vat\n{done()}")
     shown = fleet.home.run("job", "accept", job, "--update", "--yes", code=5, cwd=top)

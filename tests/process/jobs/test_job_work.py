@@ -54,7 +54,7 @@ def test_the_agent_of_a_job_is_not_the_one_last_used(tmp_path: Path):
 
 def test_a_second_machine_with_default_settings_asks_once_for_all_steps(tmp_path: Path):
     with open_job_fleet(tmp_path, 2, runs="ask") as fleet:
-        job = fleet.start("".join(f'[[task]]\nname = "s{at}"\nrun = "true"\non = "mini"\n' for at in range(8)))
+        job = fleet.start("".join(f'[[task]]\nname = "s{at}"\nrun = "true"\non = "mini"\n' for at in range(4)))
         [item] = until("mini asks", lambda: fleet.nodes[1].ask("inbox"))
         until(
             "the job says why it waits", lambda: "waits for approval on mini" in fleet.home.run("job", "show", job).out

@@ -139,25 +139,6 @@ async def test_the_installs_of_a_profile_are_not_the_agents_time(tmp_path: Path,
         assert (ended.outcome, ended.message) == ("ok", "Made it."), ended
 
 
-@pytest.mark.parametrize(("agent", "real"), REAL)
-async def test_real_agents_write_letters_with_their_own_tools(tmp_path: Path, agent: str, real: bool):
-    write = {
-        "claude": ("Write", {"file_path": "/home/task/verdict.json", "content": "{}\n"}),
-        "codex": ("apply_patch", "*** Begin Patch\n*** Add File: /home/task/verdict.json\n+{}\n*** End Patch"),
-    }
-    async with open_site(tmp_path, real=real) as site:
-        ended = await site.run(
-            site.agent(
-                f"TOOL {write[agent][0]} {json.dumps(write[agent][1])}",
-                choice=Choice(agent),
-                read_only=True,
-                letters=("verdict.json",),
-            )
-        )
-        assert ended.letters == {"verdict.json": b"{}\n"}, site.models.turns[0].results
-        assert "$HOME is /home/task." in site.models.turns[0].text
-
-
 @needs("codex")
 async def test_without_a_sandbox_codex_commits_and_writes_its_letter_in_its_own(tmp_path: Path):
     async with open_site(tmp_path, real=True, sandbox=False) as site:
@@ -173,7 +154,16 @@ async def test_without_a_sandbox_codex_commits_and_writes_its_letter_in_its_own(
 
 
 @pytest.mark.parametrize(("agent", "real"), REAL)
-async def test_a_reviewer_has_the_instructions_of_the_base_and_none_of_the_work(tmp_path: Path, agent: str, real: bool):
+async def test_a_reviewer_has_only_the_instructions_of_the_base_and_writes_letters_with_its_own_tool(
+    tmp_path: Path, agent: str, real: bool
+):
+    tool, given = {
+        "claude": ("Write", {"file_path": "/home/task/verdict.json", "content": '{"verdict": "approve"}\n'}),
+        "codex": (
+            "apply_patch",
+            '*** Begin Patch\n*** Add File: /home/task/verdict.json\n+{"verdict": "approve"}\n*** End Patch',
+        ),
+    }[agent]
     async with open_site(tmp_path, real=real) as site:
         commits = {}
         for name in ("base", "work"):
@@ -186,9 +176,18 @@ async def test_a_reviewer_has_the_instructions_of_the_base_and_none_of_the_work(
             commits[name] = git(site.top, "rev-parse", "HEAD").strip()
         site.job = replace(site.job, first_commit=commits["base"])
         ended = await site.run(
-            site.agent(choice=Choice(agent), role="reviewer", read_only=True, commit=commits["work"])
+            site.agent(
+                f"TOOL {tool} {json.dumps(given)}",
+                choice=Choice(agent),
+                role="reviewer",
+                read_only=True,
+                commit=commits["work"],
+                letters=("verdict.json",),
+            )
         )
         assert ended.outcome == "ok", ended
+        assert ended.letters == {"verdict.json": b'{"verdict": "approve"}\n'}, site.models.turns[0].results
+        assert "$HOME is /home/task." in site.models.turns[0].text
         assert set(re.findall("mark-[a-z-]+", str((site.models.seen, site.models.turns)))) == {
             "mark-base",
             "mark-base-skill",
