@@ -27,12 +27,13 @@ from tests.fakes.plain_machine import hide_settings
 from tests.fakes.ports import free_port
 from tests.guards.table import names_of, read_guards
 from tests.process import preloaded
+from tests.queue.deadline import NO_TIME
 from tests.queue.durations import read_slow_tests
 from tests.queue.plugin import HAS_PROBLEM
 from tests.queue.rooms import ROOMS, ROOT, rooms_of
 from tests.queue.runs import FOLDERS, RUNS, file_of, folder_of, list_files
 
-pytest_plugins = ["tests.queue.plugin", "tests.queue.durations", "tests.guards.plugin"]
+pytest_plugins = ["tests.queue.plugin", "tests.queue.deadline", "tests.queue.durations", "tests.guards.plugin"]
 
 OWN_BASETEMP = pytest.StashKey[bool]()
 
@@ -41,8 +42,9 @@ ALLOWED_SKIPS = (
     "no IPv6 loopback",
     "no multicast on loopback here",
     "a tunnel needs /dev/net/tun",
+    NO_TIME,
 )
-"""Reasons for which ``--full`` may skip a test in CI, since ``.ci/run`` cannot install what they miss."""
+"""Reasons for which ``--full`` may skip a test in CI, since ``.ci/run`` cannot provide what they miss."""
 
 AGENTS = {
     "older": {"": ("@anthropic-ai/claude-code@2.1.332", "@openai/codex@0.171.0")},

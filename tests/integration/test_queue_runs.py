@@ -3,14 +3,18 @@
 from __future__ import annotations
 
 import os
+import re
 import subprocess
 import sys
+import time
 from pathlib import Path
 
 import pytest
 
 from tests.fakes.commands import PYTHONPATH, ROOT
+from tests.fakes.trees import git, make_repository
 from tests.guards.table import names_of, read_guards
+from tests.queue.deadline import RECENT_S
 from tests.queue.durations import read_slow_tests
 from tests.queue.plugin import PROMISES
 
@@ -61,6 +65,25 @@ def test_a_failed_test_and_the_time_out_of_a_promise_run_again(tmp_path: Path):
 )
 def test_no_rerun_excuses_a_problem(tmp_path: Path, name: str, source: str, arguments: str):
     assert files_to_rerun(tmp_path, {"test_a.py": FAILS, name: source}, *arguments.split()) == []
+
+
+@pytest.mark.parametrize(("left_s", "not_finished"), [(0, ["test_old.py"]), (600, [])])
+def test_a_deadline_leaves_out_no_promise_and_no_new_test(tmp_path: Path, left_s: int, not_finished: list[str]):
+    source = "def test(): pass"
+    top = make_repository(tmp_path / "top", {"pytest.ini": "[pytest]\n", "test_old.py": source, PROMISES[0]: source})
+    (top / "test_very_new.py").write_text(source)
+    environ = os.environ | {"PYTHONPATH": PYTHONPATH, "PYTEST_DISABLE_PLUGIN_AUTOLOAD": "1"}
+    git(top, "add", "-A")
+    commit = ["git", "-c", "user.name=Ana", "-c", "user.email=ana@example.com", "commit", "-qm", "Add a test"]
+    later = f"@{int(time.time()) + 2 * RECENT_S} +0000"
+    subprocess.run(commit, cwd=top, env=environ | {"GIT_COMMITTER_DATE": later}, check=True)
+
+    options = ["-v", "-p", "tests.queue.deadline", f"--deadline={int(time.time()) + left_s}"]
+    out = subprocess.check_output([sys.executable, "-P", "-m", "pytest", *options], cwd=top, env=environ, text=True)
+    passed = re.findall(r"(\S+)::test PASSED", out)
+    assert set(passed[:2]) == {PROMISES[0], "test_very_new.py"}
+    assert re.findall(r"NOT FINISHED (\S+)", out) == not_finished
+    assert passed[2:] + not_finished == ["test_old.py"]
 
 
 def test_the_quick_run_and_the_rest_divide_the_tests_and_a_new_one_is_quick():
