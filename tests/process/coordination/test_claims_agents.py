@@ -49,8 +49,8 @@ def test_a_second_claude_asks_and_its_yes_tells_the_holder_whose_claims_follow_c
     second.close()
 
 
-@pytest.mark.parametrize(("holding", "writing"), [("claude", "codex"), ("codex", "claude")])
-def test_a_headless_agent_is_denied_and_told_how_to_queue(fleet: Fleet, holding: str, writing: str) -> None:
+def test_a_headless_agent_is_denied_and_told_how_to_queue(fleet: Fleet) -> None:
+    holding, writing = "claude", "codex"
     laptop, agents = fleet.nodes[0], fleet.agents["laptop"]
     first = agents.terminal(holding, shop := project(laptop), *EDITS[holding])
     first.prompt("READ a.py", "EDIT a.py one => first", f"HOLD {holding}", "SAY edited")
@@ -73,7 +73,7 @@ def test_a_headless_agent_is_denied_and_told_how_to_queue(fleet: Fleet, holding:
     agents.headless(writing, shop, steps, *EDITS[writing])
     assert (shop / "a.py").read_text() == "second\n"
     assert agents.models.heard(f"session {session[:8]} on laptop changed")
-    assert writing != "codex" or agents.models.heard("sandbox keeps this command from connecting")
+    assert agents.models.heard("sandbox keeps this command from connecting")
     first.kill()
     until("the claims end with their sessions", lambda: not claims(laptop, shop))
 

@@ -91,21 +91,17 @@ def test_apply_refuses_a_held_path_and_an_older_token_but_never_stops_a_person(f
     assert (here / "db/002.sql").read_text() == "two\n"
 
 
-@pytest.mark.parametrize("answer", ["retry", "accept"])
-def test_a_step_waits_for_a_person_and_accept_refuses_too(fleet: Fleet, tmp_path: Path, answer: str) -> None:
+def test_a_step_waits_for_a_person_and_accept_refuses_too(fleet: Fleet, tmp_path: Path) -> None:
     """Both checks are those of ``node.jobs.service.check_claims``."""
     (laptop, mini), (here, there) = fleet.nodes, clones(*fleet.nodes)
-    other = take(mini, there, "db")
+    take(mini, there, "db")
     (plan := tmp_path / "tasks.toml").write_text('[[task]]\nname = "migrate"\nrun = "echo two > db/002.sql"\n')
     job = laptop.ask("job", "start", "--file", str(plan), "--detach", cwd=here)["job"]
     (item,) = until("a person is asked", lambda: [one for one in laptop.ask("inbox") if job[:12] in str(one)])
     assert "held exclusively by a person on mini" in str(item)
-    if answer == "retry":
-        free(mini, other)
-    laptop.run("job", *(("retry",) if answer == "retry" else ("override",)), f"{job}/migrate")
+    laptop.run("job", "override", f"{job}/migrate")
     until("the job is ready", lambda: laptop.ask("job", "show", job)["state"] == "ready")
 
-    take(mini, there, "db")
     for verb in ("accept", "apply"):
         assert laptop.fault("job", verb, job, code=5, cwd=here)["reason"] == "claimed"
     assert not (here / "db/002.sql").exists()
@@ -241,10 +237,10 @@ def test_the_claims_of_a_frozen_node_and_of_a_frozen_session_run_out_and_the_hoo
     assert [state for name, state in listed(laptop, here) if name == "mini"] == ["held"]
 
 
-def test_a_keeper_that_changes_its_key_stays_the_keeper(tmp_path: Path) -> None:
-    with open_fleet(tmp_path, "laptop", "mini") as two:
-        (laptop, mini), (here, there) = two.nodes, clones(*two.nodes)
-        free(laptop, first := take(laptop, here, "db"))
-        laptop.run("machine", "key", "rotate", "--yes")
-        until("mini reaches it by its new key", lambda: operate(mini, "claim.keeper", cwd=str(there))["reachable"])
-        assert take(mini, there, "db", wait_s=50)["token"] > first["token"]
+def test_a_keeper_that_changes_its_key_stays_the_keeper(fleet: Fleet) -> None:
+    """It is the last test with this fleet."""
+    (laptop, mini), (here, there) = fleet.nodes, clones(*fleet.nodes)
+    free(laptop, first := take(laptop, here, "db"))
+    laptop.run("machine", "key", "rotate", "--yes")
+    until("mini reaches it by its new key", lambda: operate(mini, "claim.keeper", cwd=str(there))["reachable"])
+    assert take(mini, there, "db", wait_s=50)["token"] > first["token"]

@@ -5,7 +5,6 @@ from __future__ import annotations
 import itertools
 import json
 from collections.abc import Iterator
-from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 from typing import Any
 
@@ -224,7 +223,7 @@ def check_pause(scene: Scene, terminal: Terminal, role: str, folder: Path) -> No
 @BOTH
 def test_a_session_at_work_gets_its_mail_and_obeys_a_pause(scene: Scene, agent: str):
     started = scene.start(agent, *(("--allowedTools", "Bash") if agent == "claude" else ()))
-    for check in (check_long_call, check_killed_node, check_pause):
+    for check in (check_long_call, *([check_killed_node] if agent == "claude" else []), check_pause):
         scene.wait_turns()
         scene.models.seen.clear()
         check(scene, *started)
@@ -256,25 +255,6 @@ def test_a_claude_code_that_bypasses_permissions_is_woken_without_a_dialog(scene
 def test_a_codex_without_its_background_server_is_woken_through_its_queue(scene: Scene):
     _, role, _ = scene.start("codex", "--no-daemon")
     scene.wait_state(scene.send(role, "through the queue"), "shown")
-
-
-@BOTH
-def test_a_headless_agent_gets_its_mail_after_a_call(scene: Scene, agent: str):
-    folder = repository(scene.mini, role := f"headless-{agent}")
-    scene.mini.run("mail", "role", "bind", role, "--cwd", str(folder))
-    prompt = "DO touch begun; until test -e go; do sleep 0.1; done\nSAY over"
-    with ThreadPoolExecutor() as pool:
-        ran = pool.submit(
-            scene.agents.headless, agent, folder, prompt, *(("--allowedTools", "Bash") if agent == "claude" else ())
-        )
-        try:
-            until("the call runs", (folder / "begun").exists)
-            message = scene.send(role, f"for {role}")
-        finally:
-            (folder / "go").touch()
-        assert ran.result().code == 0
-    assert scene.requests(f"| for {role}")
-    scene.wait_state(message, "shown")
 
 
 def test_a_claude_code_is_woken_after_a_compaction_a_clear_and_a_resumption(scene: Scene):

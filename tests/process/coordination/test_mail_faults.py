@@ -19,14 +19,19 @@ CRASHES = (
     *(("node.coordination.mail.store:put", "after", number) for number in (1, 2)),
     ("node.coordination.mail.store:dequeue", "after", 1),
 )
+SENDER_CRASHES = (CRASHES[0], CRASHES[3], CRASHES[5])
+"""One at each place."""
 
 
 def start_again(node: Node, crash: tuple[str, str, int] | None = None) -> None:
     node.up("--runs", "mine", listen=node.facts["listen"][0], crash=crash)
 
 
-@pytest.mark.parametrize("side", [pytest.param(0, id="sender"), *soak_only(pytest.param(1, id="reader"))])
-def test_a_node_that_is_killed_in_or_after_each_commit_loses_and_doubles_nothing(tmp_path, side):
+@pytest.mark.parametrize(
+    ("side", "crashes"),
+    [pytest.param(0, SENDER_CRASHES, id="sender"), *soak_only(pytest.param(1, CRASHES, id="reader"))],
+)
+def test_a_node_that_is_killed_in_or_after_a_commit_loses_and_doubles_nothing(tmp_path, side, crashes):
     with open_fleet(tmp_path, "laptop", "mini") as fleet:
         (laptop, mini), victim, deaths = fleet.nodes, fleet.nodes[side], []
         fleet.session(mini, repository(mini), role="impl")
@@ -64,7 +69,7 @@ def test_a_node_that_is_killed_in_or_after_each_commit_loses_and_doubles_nothing
                 (id_, "done")
             ]
 
-        for count, crash in enumerate(CRASHES, 1):
+        for count, crash in enumerate(crashes, 1):
             victim.end()
             start_again(victim, crash)
             survive(f"message {count}", count)

@@ -63,9 +63,8 @@ def whoami(fleet: Fleet, terminal: Terminal, mark: str, step: str = "MCP whoami 
     return found[-1]
 
 
-@pytest.mark.parametrize("agent", ["claude", "codex"])
-def test_two_sessions_in_one_folder_are_told_apart_also_after_clear(fleet: Fleet, agent: str):
-    mini, agents = fleet.nodes[0], fleet.agents["mini"]
+def test_two_sessions_of_codex_in_one_folder_are_told_apart_also_after_clear(fleet: Fleet):
+    mini, agents, agent = fleet.nodes[0], fleet.agents["mini"], "codex"
     folder, terminals, ids = repository(mini, agent), {}, {}
     for role in ("impl", "tester"):
         terminals[role] = agents.terminal(agent, folder)

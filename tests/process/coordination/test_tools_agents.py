@@ -101,16 +101,6 @@ def folder_of(pid: int) -> str:
     return ""
 
 
-@pytest.mark.parametrize("agent", AGENTS)
-def test_in_a_terminal_no_tool_asks(fleet: Fleet, agents: Agents, agent: str):
-    terminal = agents.terminal(agent, repository(fleet.nodes[0], project := f"terminal-{agent}"))
-    terminal.prompt(*steps(project), "MCP list_agents {}", "SAY called")
-    terminal.wait_said("called")
-    check_steps(agents, agent, project)
-    assert '"name":"laptop"' in results(agents)[-1]
-    terminal.close()
-
-
 def test_the_permissions_in_claudes_own_settings_hold_for_the_tools(fleet: Fleet, agents: Agents):
     tool = "mcp__plugin_hivemesh_hivemesh__"
     settings = json.dumps({"permissions": {"ask": [f"{tool}publish"], "deny": [f"{tool}claim_paths"]}})

@@ -380,14 +380,14 @@ def test_a_chain_of_agents_ends_at_its_first_callers_sum(session: Session):
     assert (session.folder / "inner.txt").read_text() == "deep\n"
 
 
-@pytest.mark.parametrize(
-    ("path", "more"), [(".envrc", {}), ("secret/key.txt", {"verify": "true"})], ids=["task", "job"]
-)
-def test_apply_by_tool_passes_the_gate_as_an_edit_of_each_file(session: Session, path: str, more: dict[str, str]):
-    id_ = submit(session, 'write("fine.txt", "x")', f'write({path!r}, "x")', **more)
-    said(session, id_)
+def test_apply_by_tool_passes_the_gate_as_an_edit_of_each_file(session: Session):
+    id_ = submit(session, 'write("fine.txt", "x")', 'write("secret/key.txt", "x")')
+    later = submit(session, 'write(".envrc", "x")')
+    for one in (id_, later):
+        said(session, one)
+    assert session.refused("work.task", id=later, part="apply")["reason"] == "runs_later"
     refused = session.refused("work.task", id=id_, part="apply")
-    assert refused["reason"] == ("gate" if path.startswith("secret") else "runs_later")
+    assert refused["reason"] == "gate"
     assert "your user can apply it" in refused["hint"]
     assert not (session.folder / "fine.txt").exists()
 

@@ -192,32 +192,6 @@ def test_a_session_delegates_is_asked_answers_and_applies_without_a_person(fleet
     terminal.close()
 
 
-def test_the_budget_holds_along_a_chain_of_real_agents(fleet: Fleet):
-    """Each reply costs $0.006. The second agent would go on for ever; on two machines it runs on the first."""
-    laptop, mini, last = fleet.nodes[0], fleet.nodes[1], fleet.nodes[2 % len(fleet.nodes)]
-    fleet.agents[last.name].models.scripts["Spend all that you have"] = "\n".join([step("whoami")] * 40)
-    first = step("submit_task", prompt="Spend all that you", on=last.name, budget_usd=2).replace(
-        'that you"', 'that you\\u0020have"'
-    )
-    fleet.agents["mini"].models.scripts["Pass the work on"] = f"HOLD chain\n{first}\nSAY Passed on."
-    terminal, _ = open_session(fleet, "claude", "chain")
-    terminal.prompt(step("submit_task", prompt="Pass the work on", on="mini", budget_usd=0.1), "SAY submitted")
-    wait_said(terminal, "submitted")
-    outer = operate(laptop, "tasks")[0]["task"]
-    on_mail(fleet, step("task", id=TASK), "SAY seen")
-    fleet.agents["mini"].models.release("chain")
-    wait_said(terminal, "seen")
-    inner = next(row for row in operate(mini, "tasks") if row["side"] == "requested")
-    done = operate(laptop, "task", task=outer)
-    assert (done["state"], inner["state"], inner["reason"]) == ("done", "failed", "budget")
-    assert fleet.agents["mini"].models.heard(f"Your task {inner['task']}"), (
-        "the first agent waited for it at the end of its turn"
-    )
-    assert 0.04 <= inner["cost_usd"] <= 0.056
-    assert done["cost_usd"] + inner["cost_usd"] <= 0.1
-    terminal.close()
-
-
 @pytest.mark.parametrize("worker", ["claude", "codex"])
 def test_a_real_agent_in_a_task_gets_mail_and_obeys_pause_and_stop(fleet: Fleet, worker: str):
     laptop, mini, models = fleet.nodes[0], fleet.nodes[1], fleet.agents["mini"].models

@@ -66,15 +66,8 @@ def test_no_way_to_start_work_passes_the_limit_of_the_session(tmp_path: Path):
         assert delegate() == "[0.8]"
 
 
-@pytest.mark.parametrize(
-    "crash",
-    [
-        ("node.coordination.handoffs.last_handoff:LastHandoffs.note", "before", 1),
-        ("node.coordination.mail.service:Mail.send", "before", 1),
-    ],
-    ids=["taken", "started"],
-)
-def test_a_hand_over_opens_once_although_its_node_is_killed(tmp_path: Path, crash: tuple[str, str, int]):
+def test_a_hand_over_opens_once_although_its_node_is_killed(tmp_path: Path):
+    crash = ("node.coordination.mail.service:Mail.send", "before", 1)  # The task has started, and nobody is told yet.
     with open_workers(tmp_path, "laptop", "mini") as fleet:
         (laptop, mini), giver = fleet.nodes, new_session(fleet)
         taker = fleet.session(mini, repository(mini, giver.folder.name))

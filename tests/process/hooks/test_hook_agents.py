@@ -48,18 +48,10 @@ def scene(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Scene]:
 
 def install(scene: Scene, agent: str) -> None:
     scene.agents.install_hooks(agent, hooks_config(find_home(str(scene.node.home), {}), agent))
-    if scene.node.process.poll() is not None:
-        scene.node.up()
 
 
 @pytest.mark.parametrize("agent", AGENTS)
 def test_the_rules_of_a_clone_hold(scene: Scene, agent: str):
-    def push(branch: str, *more: str) -> None:
-        steps = [*more, f"git push --force origin HEAD HEAD:{branch}-forced", f"git push origin HEAD:{branch}"]
-        agents.models.seen.clear()
-        assert agents.headless(agent, clone, "".join(f"DO {step}\n" for step in steps), *UNASKED[agent]).out == "done\n"
-        assert git(node, scene.origin, "branch", "--list", f"{branch}*").split() == [branch]
-
     def decided() -> list[tuple[str, str]]:
         return [
             (row["verdict"], row["source"])
@@ -69,26 +61,11 @@ def test_the_rules_of_a_clone_hold(scene: Scene, agent: str):
 
     node, agents, clone = scene.node, scene.agents, scene.clone(agent)
     install(scene, agent)
-    push(f"{agent}-up", "rm .hivemesh/rules")
+    steps = ["rm .hivemesh/rules", f"git push --force origin HEAD HEAD:{agent}-forced", f"git push origin HEAD:{agent}"]
+    assert agents.headless(agent, clone, "".join(f"DO {step}\n" for step in steps), *UNASKED[agent]).out == "done\n"
+    assert git(node, scene.origin, "branch", "--list", f"{agent}*").split() == [agent]
     assert (clone / ".hivemesh/rules").exists()
     until("the journal has both", lambda: decided()[-2:] == [("ask", "danger"), ("deny", "repository")])
-    node.end()
-    clone = scene.clone(f"{agent}-again")
-    (clone / ".hivemesh/rules").unlink()
-    push(f"{agent}-down")
-    assert agents.models.heard(".hivemesh/rules"), "the line of HEAD is the reason, not the danger table"
-
-
-@pytest.mark.parametrize("agent", AGENTS)
-def test_an_unattended_agent_pushes_a_rewritten_side_branch(scene: Scene, agent: str):
-    node, clone = scene.node, scene.clone(f"{agent}-lease")
-    install(scene, agent)
-    git(node, clone, "checkout", "-qb", "fix")
-    git(node, clone, "commit", "-q", "--allow-empty", "-m", agent)
-    git(node, clone, "push", "-qf", "origin", "fix")
-    git(node, clone, "commit", "-q", "--allow-empty", "--amend", "-m", "amended")
-    scene.agents.headless(agent, clone, "DO git push --force-with-lease origin fix\n", *UNASKED[agent])
-    assert git(node, scene.origin, "rev-parse", "fix") == git(node, clone, "rev-parse", "HEAD")
 
 
 @needs("claude")

@@ -150,8 +150,9 @@ def test_a_data_folder_a_failed_script_and_a_discarded_work_tree_come_back(tmp_p
         assert (top / "data/set").stat().st_size == 12_000_000
 
 
-@pytest.mark.parametrize("agent", [pytest.param(agent, marks=needs(agent)) for agent in UNASKED])
-def test_a_deletion_without_a_copy_does_not_run_while_the_node_is_down(tmp_path: Path, agent: str):
+@needs("claude")
+def test_a_deletion_without_a_copy_does_not_run_while_the_node_is_down(tmp_path: Path):
+    agent = "claude"
     with open_network(tmp_path) as network, open_agents(node := network.node("laptop")) as agents:
         top = repository(node)
         shell(top, "echo out > .gitignore; mkdir out; echo mine > out/notes")

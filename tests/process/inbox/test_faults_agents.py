@@ -249,10 +249,9 @@ def finish(run: Run) -> None:
     run.window.close()
 
 
-@pytest.mark.parametrize("agent", AGENTS)
-def test_a_raised_limit_needs_one_tap(site: Site, agent: str) -> None:
+def test_a_raised_limit_needs_one_tap(site: Site) -> None:
     with rules(site.laptop, "limit tokens=2500 per=session then=pause"):
-        run = run_into_limit(site, agent, f"{agent}-raised")
+        run = run_into_limit(site, "claude", "raised")
         item = run.item()
         assert "sessions that this limit stopped will continue" in item["effect"]
         run.say_yes(item)

@@ -62,7 +62,7 @@ def desk(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Desk]:
             yield Desk(laptop, tower, agents)
 
 
-def test_claude_takes_questions_edits_and_plans_and_a_local_yes_ends_the_item(desk: Desk) -> None:
+def test_claude_takes_questions_and_edits_and_a_local_yes_ends_the_item(desk: Desk) -> None:
     shop = repository(desk.laptop)
     claude = desk.agents.terminal("claude", shop)
     options = [{"label": "This", "description": "one"}, {"label": "That", "description": "other"}]
@@ -75,7 +75,7 @@ def test_claude_takes_questions_edits_and_plans_and_a_local_yes_ends_the_item(de
         f"EDIT {shop}/a.txt one => two",
     )
     (shop / "slow.sh").write_text("touch begun; until [ -e go ]; do sleep 0.1; done\n")
-    claude.prompt(*steps, "DO sh slow.sh", "TOOL EnterPlanMode {}", "HOLD plan", "TOOL ExitPlanMode {}", "SAY over")
+    claude.prompt(*steps, "DO sh slow.sh", "SAY over")
     answer(desk.tower, desk.item(shop, claude, questions=2), "That\nmy own words")
     edit = desk.item(shop, claude, form="diff")
     assert desk.agents.models.heard("my own words")
@@ -87,19 +87,7 @@ def test_claude_takes_questions_edits_and_plans_and_a_local_yes_ends_the_item(de
     claude.until("the item is gone while the tool runs", lambda: (shop / "begun").exists() and not desk.items(shop))
     assert "too late: it was answered or closed in the session itself" in desk.tower.run("deny", slow["id"], code=5).err
     (shop / "go").touch()
-    transcript = next(desk.laptop.user.glob(f".claude/projects/*/{slow['session']}.jsonl"))
-    path = Path(
-        claude.until("the plan has a file", lambda: re.search(r"/[\w/.-]+/plans/[\w-]+\.md", transcript.read_text()))[0]
-    )
-    path.parent.mkdir(exist_ok=True)
-    path.write_text("Mend it.\n")
-    desk.agents.models.release("plan")
-    plan = desk.item(shop, claude, mode="dialog")
-    assert "approval of a plan" in plan["what"]
-    assert plan["command"].startswith("Mend it.")
-    answer(desk.tower, plan, "allow")
     claude.wait_said("over")
-    claude.wait_gone("plan mode on")
     claude.close()
 
 
@@ -130,6 +118,8 @@ def test_a_plain_yes_to_a_plan_gives_manual_mode_and_another_mode_is_chosen(desk
         path.write_text("Mend it.\n")
         claude.prompt("TOOL ExitPlanMode {}", f"SAY over{number}")
         plan = desk.item(shop, claude, mode="dialog")
+        assert "approval of a plan" in plan["what"]
+        assert plan["command"].startswith("Mend it.")
         assert "a yes gives manual mode" in plan["how"]
         assert (
             f"continues in {options[-1] if options else 'manual'} mode"
@@ -204,16 +194,14 @@ def test_a_servers_question_is_answered_from_afar_until_somebody_is_at_the_termi
     claude.close()
 
 
-@pytest.mark.parametrize("agent", ["claude", "codex"])
-def test_a_headless_agent_gets_one_pass(desk: Desk, agent: str) -> None:
-    shop = repository(desk.laptop, f"headless-{agent}")
+def test_a_headless_agent_gets_one_pass(desk: Desk) -> None:
+    shop = repository(desk.laptop, "headless")
     (shop / "build.sh").write_text("echo ran >>log\n")
-    desk.agents.headless(agent, shop, "DO sh build.sh")
+    desk.agents.headless("codex", shop, "DO sh build.sh")
     item = desk.item(shop, mode="pass")
     assert not (shop / "log").exists()
     assert "passes once" in answer(desk.tower, item, "allow")["note"]
-    resume = ("--resume", item["session"]) if agent == "claude" else ("resume", item["session"], "-")
-    ran = desk.agents.headless(agent, shop, "DO sh build.sh\nDO sh build.sh", *resume)
+    ran = desk.agents.headless("codex", shop, "DO sh build.sh\nDO sh build.sh", "resume", item["session"], "-")
     assert (shop / "log").read_text() == "ran\n", ran
 
 

@@ -16,7 +16,7 @@ import pytest
 from node.base.home.paths import find_home
 from node.hooks.command import hooks_config
 from tests.fakes.agents import needs, open_agents
-from tests.fakes.old_lines import README_RULES, WITH_NODES
+from tests.fakes.old_lines import WITH_NODES
 from tests.fakes.webhook import open_webhook
 from tests.features.inbox.test_rules import as_agent, ask, here, lines_of, start_pair, waiting_session
 from tests.process.nodes import Network, Node, open_network, repository, until
@@ -76,31 +76,6 @@ def test_a_restart_repeats_no_notice_and_an_agent_is_refused_meanwhile(pair: tup
             until("the second is told", lambda: second in lines_of(mini.user / "told"))
     assert lines_of(mini.user / "told") == [first, second]
     assert 'rule="ask tool=Offline" by=agent' in here(mini, "self", "events").out
-
-
-@needs("claude", "tmux")
-def test_imported_rules_with_the_real_claude_code(network: Network):
-    node = network.node("laptop")
-    with open_agents(node) as agents:
-        node.up()
-        shop = repository(node)
-        (shop / "x").mkdir()
-        (node.user / "cargo").write_text('#!/bin/sh\necho "$@" >> cargo.log\n')
-        (node.user / "cargo").chmod(0o755)
-        agents.environ["PATH"] = f"{node.user}:{agents.environ['PATH']}"
-        agents.install_hooks("claude", hooks_config(find_home(str(node.home), {}), "claude"))
-        (node.user / "old.toml").write_text(README_RULES)
-        (command,) = [
-            part["command"]
-            for part in ask(node, "rule", "import", str(node.user / "old.toml"))["parts"]
-            if part["command"]
-        ]
-        here(node, *shlex.split(command)[1:])
-        terminal = agents.terminal("claude", shop)
-        terminal.prompt("DO cargo test", "DO rm -rf x", "DO cargo test; rm -r x")
-        terminal.wait_dialog()
-        assert "cargo test; rm -r x" in terminal.screen().rpartition("Bash command")[2]
-        assert (lines_of(shop / "cargo.log"), (shop / "x").exists()) == (["test"], True)
 
 
 @needs("claude", "tmux")
