@@ -21,6 +21,7 @@ from node.machines.upkeep.purge import own_paths
 from tests.fakes.agents import needs, open_agents
 from tests.fakes.browser import needs_browser, open_browser
 from tests.fakes.phones import run_in
+from tests.fakes.phones import Visitor
 from tests.fakes.screens import Terminal
 from tests.lan.internet import Host, Internet, open_internet
 from tests.lan.test_phone_ways import LIFE_S, fingerprint, listening, start_pebble, visitor
@@ -156,24 +157,25 @@ def test_one_command_gives_a_link_that_clients_trust_beside_a_phone(world: World
     laptop.run("share", "remove", "ended", "--outsider")
     assert world.status_of(ended) == 404
 
-    laptop.end()
     client = visitor(link, world.partner, world.root)
-    first = fingerprint(client)
+    phones_first, first = fingerprint(phone), fingerprint(client)
+    laptop.end()
     vps.kill()
     vps.up()
 
-    def is_renewed() -> bool:
+    def is_renewed(one: Visitor, old: str) -> bool:
         try:
-            return fingerprint(client) != first
+            return fingerprint(one) != old
         except OSError:  # The server restarts to take the new certificate.
             return False
 
-    until("the certificate is renewed", is_renewed, LIFE_S)
+    until("the certificate is renewed", lambda: is_renewed(client, first), LIFE_S)
     run_in(world.partner.namespace, lambda: use_as_partner(world, link, is_trusted=True))
     assert (world.status_of(link), world.status_of(ended)) == (200, 404)
 
     laptop.up()
-    until("the phone is served again", phone.is_served, 120)
+    # Its first certificate ends at about this time.
+    until("the phone is served with a new certificate", lambda: is_renewed(phone, phones_first), 120)
     assert phone.ask("/api/inbox")[0] == 200
     assert not cookie_logs_in()
     removal = re.search(r"to end this share:\s+hivemesh (.*)", terminal.text, re.DOTALL)[1]

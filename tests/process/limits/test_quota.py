@@ -175,7 +175,7 @@ def test_any_knows_warm_caches_and_holds(scene: Scene):
 def test_without_further_readings_the_brake_holds_until_the_reset_despite_a_crash_and_damage(scene: Scene):
     laptop, mini, _, service, _ = scene
     log_in(mini, "used-up")
-    reset_s = int(time.time()) + 30
+    reset_s = int(time.time()) + 40
     service.quota = {"5h": (100, reset_s)}
     refused = scene.task(scene.delegate("mini", "claude", "SAY never"), state="failed")
     assert refused["reason"] == "quota"
