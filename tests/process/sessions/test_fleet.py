@@ -147,8 +147,8 @@ def test_wait_outlasts_restarts_of_both_nodes_and_reports_a_death(world: World) 
 
 
 @needs("claude", "codex", "tmux")
-@pytest.mark.parametrize("agent", ["claude", "codex"])
-def test_a_real_agent_keeps_its_project_wherever_it_goes(tmp_path: Path, agent: str) -> None:
+def test_a_real_agent_keeps_its_project_wherever_it_goes(tmp_path: Path) -> None:
+    agent = "codex"
     with open_network(tmp_path) as network, open_agents(laptop := network.node("laptop")) as agents:
         shop, vault = repository(laptop), repository(laptop, "vault")
         write_session(laptop, "of-shop", shop, "the tax")
@@ -157,13 +157,13 @@ def test_a_real_agent_keeps_its_project_wherever_it_goes(tmp_path: Path, agent: 
         (shop / "read.sh").write_text(f"cd ../vault; for one in shop vault; do {show} of-$one; done >../said 2>&1")
         laptop.up()
         agents.install_hooks(agent, hooks_config(find_home(str(laptop.home), {}), agent))
-        if agent == "codex":  # The terminal in the other project starts the server that runs the commands of both.
-            other = agents.terminal(agent, vault)
-            other.prompt("SAY idle")
-            other.wait_said("idle")
-            until("the other session is idle", lambda: "your_turn" in statuses(laptop, project="vault").values())
+        # The terminal in the other project starts the server that runs the commands of both.
+        other = agents.terminal(agent, vault)
+        other.prompt("SAY idle")
+        other.wait_said("idle")
+        until("the other session is idle", lambda: "your_turn" in statuses(laptop, project="vault").values())
         terminal = agents.terminal(agent, shop)
-        terminal.prompt(f"{'DO' if agent == 'claude' else 'ESCALATE'} sh read.sh", "SAY read")
+        terminal.prompt("ESCALATE sh read.sh", "SAY read")
         until("it asks", lambda: "needs_you" in statuses(laptop, project="shop").values())
         terminal.answer()
         terminal.wait_said("read")

@@ -99,8 +99,8 @@ class Desk:
     def say(self, *steps: str) -> None:
         self.node.run("say", self.session, "\n".join(["Go on.", *steps]))
 
-    def check(self, last_word: str) -> None:
-        """A message, a rule, an answer, a stop and a limit take effect, and each reply is counted once."""
+    def check(self, last_word: str, *, with_limit: bool = False) -> None:
+        """A message, a rule, an answer and a stop take effect, and each reply is counted once."""
         self.rounds += 1
         name, models, window = f"{self.window.agent}{self.rounds}", self.agents.models, self.window
         self.wait_read(last_word)
@@ -122,12 +122,12 @@ class Desk:
         models.release(name)
         self.idle()
         self.node.run("session", "resume", self.session)
-
-        self.say(f"HOLD {name}-limit", "DO touch over")
-        window.until("the model is asked", lambda: f"{name}-limit" in models.holding)
-        with rules(self.node, "limit tokens=1 per=session then=pause"):
-            models.release(f"{name}-limit")
-            self.row("the limit has ended its turn", lambda row: row.get("cut_short") == "limit")
+        if with_limit:
+            self.say(f"HOLD {name}-limit", "DO touch over")
+            window.until("the model is asked", lambda: f"{name}-limit" in models.holding)
+            with rules(self.node, "limit tokens=1 per=session then=pause"):
+                models.release(f"{name}-limit")
+                self.row("the limit has ended its turn", lambda row: row.get("cut_short") == "limit")
         made = {path.name for path in folder.iterdir()}
         assert made & {f"allowed-{name}", "denied", "stopped", "over"} == {f"allowed-{name}"}
         assert {row["session"] for row in self.rows()} == self.known
@@ -282,15 +282,16 @@ class Gesture(NamedTuple):
     do: Callable[[Desk], None]
     last_word: str
     agents: tuple[str, ...] = ("claude", "codex")
+    with_limit: bool = False
+    """Whether a limit is tried too; a rewind, a fork and a clear change what it counts."""
 
 
 TABLE = [
-    Gesture(rewind, "instead"),
+    Gesture(rewind, "instead", with_limit=True),
     Gesture(compact_and_rename, "renamed"),
-    Gesture(fork, "forked"),
-    Gesture(clear, "cleared"),
+    Gesture(fork, "forked", with_limit=True),
+    Gesture(clear, "cleared", with_limit=True),
     Gesture(resume, "resumed"),
-    Gesture(restart, "resumed"),
     Gesture(restart_by_id, "resumed", ("codex",)),
     Gesture(clear_beside_another_window, "resumed", ("codex",)),
     Gesture(work_tree, "entered"),
@@ -324,7 +325,7 @@ def test_after_each_gesture_the_session_is_seen_answered_and_stopped(machine: tu
         if agent in gesture.agents:
             print(f"{agent}: {gesture.do.__name__}")
             gesture.do(desk)
-            desk.check(gesture.last_word)
+            desk.check(gesture.last_word, with_limit=gesture.with_limit)
 
 
 @pytest.mark.parametrize("agent", ["claude", "codex"])

@@ -32,6 +32,7 @@ from tests.features.sessions.test_share import (
     op,
     records,
 )
+from tests.process.constants import with_constants
 from tests.process.machines.test_circuits import held_in_memory
 from tests.process.nodes import Node, open_network, until
 from tests.process.sessions.test_fleet import on_terminal
@@ -104,17 +105,22 @@ def test_a_watch_follows_share_and_unshare(world: World) -> None:
     watch.kill()
 
 
-def test_fleet_names_a_machine_that_hangs_and_unshare_one_that_has_not_confirmed(fresh: World) -> None:
-    fresh.mini.process.send_signal(signal.SIGSTOP)
+def test_fleet_names_a_machine_that_hangs_and_unshare_one_that_has_not_confirmed(world: World) -> None:
+    laptop, mini, desk = world.laptop, world.mini, world.desk
+    change(world, "share", person="ben")
+    until("Ben knows that Ana shares", lambda: fleet(desk))
+    mini.process.send_signal(signal.SIGSTOP)
     try:
-        assert "no answer from mini" in fresh.desk.run("fleet").err
-        assert "not confirmed by mini" in fresh.laptop.run("share", "remove", PROJECT).err
+        assert "no answer from mini" in desk.run("fleet").err
+        assert "not confirmed by mini" in laptop.run("share", "remove", PROJECT).err
     finally:
-        fresh.mini.kill()
-    fresh.laptop.end()
-    fresh.mini.up()
-    until("mini is back", lambda: fresh.desk.sees(fresh.mini))
-    assert asked(fresh.desk)[1] == "not_found", "Ben's own machine has brought the end"
+        mini.kill()
+    laptop.end()
+    mini.up()
+    until("mini is back", lambda: desk.sees(mini))
+    assert asked(desk)[1] == "not_found", "Ben's own machine has brought the end"
+    laptop.up()
+    until("the laptop is back", lambda: laptop.sees(mini, desk))
 
 
 def test_a_share_survives_a_kill_and_new_keys_and_its_end_a_backup(fresh: World, tmp_path: Path) -> None:
@@ -194,7 +200,7 @@ def test_a_released_version_lists_and_revokes_grants_without_their_names(tmp_pat
     released = Installation(tmp_path / "installed", V0_1_0)
     with open_network(tmp_path) as network:
         laptop, old, desk = (
-            network.node("laptop").up(),
+            network.node("laptop").up(through=with_constants("node.machines.access.audit_anchor:ANCHOR_S=2")),
             released.given_to(network.node("old")).up(),
             network.node("desk").up(),
         )
@@ -207,7 +213,8 @@ def test_a_released_version_lists_and_revokes_grants_without_their_names(tmp_pat
         until("it lists the grant", lambda: grants(old) == [("(encrypted)", "", "active")])
         desk.ask("join", link)
         laptop.ask("share", "add", PROJECT, "--with", "ben")
-        until("all have the audit head", lambda: records(old, AUDIT_HEAD) and records(desk, AUDIT_HEAD), 150)
+        until("all have the audit head", lambda: records(old, AUDIT_HEAD) and records(desk, AUDIT_HEAD))
+        until("all have the share", lambda: len(records(old, GRANT)) > 1 and len(records(desk, GRANT)) > 1)
         assert (len(records(old, GRANT)), len(records(desk, GRANT)), grants(old)) == (
             2,
             2,

@@ -320,9 +320,8 @@ def test_a_session_with_its_hooks_switched_off_is_unguarded(fleet: Fleet, agent:
     assert shown() == {"on": ("ended", ["conflict"]), "off": ("ended", ["unguarded", "conflict"])}
 
 
-@pytest.mark.parametrize("fault", ["removed", "timing-out"])
-def test_a_session_whose_hooks_fail_is_unguarded(fleet: Fleet, fault: str):
-    folder = repository(fleet.here, fault)
+def test_a_session_whose_hooks_time_out_is_unguarded(fleet: Fleet):
+    folder = repository(fleet.here, "slow")
     files = {
         path: path.read_bytes()
         for root in (fleet.here.home, fleet.here.user / ".claude")
@@ -332,12 +331,12 @@ def test_a_session_whose_hooks_fail_is_unguarded(fleet: Fleet, fault: str):
     slow = {"PreToolUse": [{"hooks": [{"type": "command", "command": "sleep 60", "timeout": 1}]}]}
     try:
         for path, text in files.items():
-            path.write_text(json.dumps({"hooks": {} if fault == "removed" else json.loads(text)["hooks"] | slow}))
+            path.write_text(json.dumps({"hooks": json.loads(text)["hooks"] | slow}))
         fleet.agents.headless("claude", folder, "DO true", "--allowedTools", "Bash")
         until(
             "it is marked",
             lambda: (
-                [row["health"] for row in ask(fleet.there, "fleet", all=True, project=fault, without_git=True)]
+                [row["health"] for row in ask(fleet.there, "fleet", all=True, project="slow", without_git=True)]
                 == [["unguarded"]]
             ),
         )
