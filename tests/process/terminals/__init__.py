@@ -82,6 +82,10 @@ def enter(host: Node, terminal: str, line: str) -> None:
     tmux(host, "send-keys", "-t", f"={terminal}:", "-l", line + "\r")
 
 
-def row_of(node: Node, terminal: str) -> dict[str, Any]:
-    """Return a terminal's row of ``fleet --all``; empty while there is none."""
-    return next((row for row in ask(node, "fleet", all=True) if row["terminal"] == terminal), {})
+def row_of(node: Node, terminal: str, *, without_git: bool = False) -> dict[str, Any]:
+    """Return a terminal's row of ``fleet --all``; empty while there is none.
+
+    Without ``without_git``, each look of a wait runs git in every checkout of every machine.
+    """
+    rows = ask(node, "fleet", all=True, without_git=without_git)
+    return next((row for row in rows if row["terminal"] == terminal), {})

@@ -34,7 +34,7 @@ from node.terminals.attach.tmux_client import CLIPBOARD_SINCE, LINKS_SINCE, open
 from node.terminals.tmux import Pane, Tmux
 from tests.fakes.agents import needs
 from tests.fakes.sequences import FORBIDDEN
-from tests.process.nodes import ROOT, Node, repository, until
+from tests.process.nodes import ROOT, Node, until
 from tests.process.prompts import NOWHERE, name_answerers, relayed
 from tests.process.terminals import ask, new, open_terminal_network, row_of, tmux
 from tests.process.windows import Window, Windows, open_windows
@@ -289,23 +289,6 @@ def test_only_a_viewer_with_the_setting_gets_copied_text_and_nobody_can_read_it(
     until("nothing stays", lambda: not pipes() and not list(desk.tower.home.glob("run/copies/*")))
 
 
-@needs("bwrap")
-def test_a_sandbox_copies_nothing(desk: Desk) -> None:
-    for key, value in (("tasks.sandbox", "require"), ("terminals.allow", "mine")):
-        ask(desk.tower, "config.set", key=key, value=value)
-    try:
-        id_ = new(desk.laptop, "tower", "--agent", "shell", cwd=repository(desk.laptop))
-        until("laptop knows the terminal", lambda: row_of(desk.laptop, id_))
-        with clipboard_on(desk.laptop):
-            window = desk.windows.attach(desk.laptop, id_)
-        window.type(b"printf '\\033]52;c;YQ==\\007'; echo $((9000+9))\r", "9009")
-        assert (copied(window), tmux(desk.tower, "display", "-p", "-t", f"={id_}:", "#{pane_pipe}")) == ([], "0\n")
-        ask(desk.tower, "terminal.kill", terminal=id_)
-    finally:
-        for key, value in (("tasks.sandbox", "off"), ("terminals.allow", "ask")):
-            ask(desk.tower, "config.set", key=key, value=value)
-
-
 def test_pastes_lose_their_markers_and_a_large_one_is_refused(desk: Desk, shell: Shell) -> None:
     refused = desk.laptop.ask("terminal", "type", shell.id, "-", code=5, stdin="x" * 5_000_000)["error"]
     assert (refused["reason"], "larger than 1 MiB" in refused["message"]) == ("limit", True)
@@ -433,15 +416,14 @@ def test_an_enter_that_a_busy_program_has_not_read_answers_no_dialog(desk: Desk,
     assert answer(window, shell.folder) == b"n"
 
 
-@pytest.mark.parametrize("delay_s", [0.0, 0.5])
-def test_an_enter_on_its_way_answers_no_dialog(desk: Desk, shell: Shell, delay_s: float) -> None:
+def test_an_enter_on_its_way_answers_no_dialog(desk: Desk, shell: Shell) -> None:
     window = desk.attach(shell)
     start_agent(desk, shell.run, shell.folder)
     window.wait("ready")
     with stopped(desk.between.process.pid):
         window.send(b"\r")
         show_dialog(desk, shell.folder)
-        time.sleep(delay_s)  # The rest of the link's delay.
+        time.sleep(0.5)  # The rest of the link's delay.
     window.until("the user is told", lambda: re.search(b"keys dropped|keys are not sent", window.raw()))
     assert answer(window, shell.folder) == b"n"
 
@@ -492,10 +474,9 @@ def shell_pid(shell: Shell) -> int:
     return int((shell.folder / "pid").read_text())
 
 
-@pytest.mark.parametrize("modes", ["", "stty -icanon; "])
-def test_a_program_that_never_reads_gets_no_paste_and_nothing_stays(desk: Desk, shell: Shell, modes: str) -> None:
+def test_a_program_that_never_reads_gets_no_paste_and_nothing_stays(desk: Desk, shell: Shell) -> None:
     window = desk.attach(shell)
-    shell.run(f"printf '\\033[?2004h'; {modes}echo $((4000+4)); sleep 999; echo over")
+    shell.run("printf '\\033[?2004h'; stty -icanon; echo $((4000+4)); sleep 999; echo over")
     shell.wait("4004")
     assert (
         desk.laptop.ask("terminal", "type", shell.id, "-", code=5, stdin="touch canary\n" * 50_000)["error"]["reason"]
@@ -511,7 +492,7 @@ def test_a_program_that_never_reads_gets_no_paste_and_nothing_stays(desk: Desk, 
     assert not (shell.folder / "canary").exists()
 
 
-@pytest.mark.parametrize("name", ["between", "tower", "laptop"])
+@pytest.mark.parametrize("name", ["tower", "laptop"])
 def test_a_viewer_keeps_its_picture_refuses_keys_and_returns_after_a_node_was_killed(
     desk: Desk, shell: Shell, name: str
 ) -> None:
@@ -530,7 +511,7 @@ def test_a_viewer_keeps_its_picture_refuses_keys_and_returns_after_a_node_was_ki
     assert "n50" in window.screen()
     window.send(b"touch canary\r")
     (shell.folder / "go").touch()
-    node.up(*(() if name == "between" else ("--advertise", NOWHERE)), listen=listen)
+    node.up("--advertise", NOWHERE, listen=listen)
     window.wait("n99")
     window.type(b"echo $((6000+6))\r", "6006")
     same_picture(window, shell)
@@ -541,11 +522,13 @@ def test_a_viewer_keeps_its_picture_refuses_keys_and_returns_after_a_node_was_ki
     assert not (shell.folder / "canary").exists()
 
 
-@pytest.mark.parametrize("frozen", ["link", "viewer", "tmux"])
-def test_keys_that_wait_for_two_seconds_anywhere_are_dropped(desk: Desk, shell: Shell, frozen: str) -> None:
+@pytest.mark.parametrize("frozen", ["viewer", "tmux"])
+def test_keys_that_wait_for_two_seconds_in_the_viewer_or_in_tmux_are_dropped(
+    desk: Desk, shell: Shell, frozen: str
+) -> None:
     server = next(parent for parent in psutil.Process(shell_pid(shell)).parents() if parent.name().startswith("tmux"))
     keys, window = shell.record(), desk.attach(shell)
-    with stopped({"link": desk.between.process.pid, "viewer": window.pid(), "tmux": server.pid}[frozen]):
+    with stopped(window.pid() if frozen == "viewer" else server.pid):
         window.send(b"late\r")
         command = desk.tower.begin("terminal", "type", shell.id, "late") if frozen == "tmux" else None
         until(

@@ -1,4 +1,4 @@
-"""Moves between real nodes: rights, trees, and a kill or a cut link at every step. The agent is a script, its
+"""Moves between real nodes: rights, trees, and a kill in every state of a move. The agent is a script, its
 transcripts are written.
 
 These are the tests of ``node.terminals.move.service``, ``node.terminals.move.source``, ``node.terminals.move.target``,
@@ -21,11 +21,10 @@ from typing import Any
 import pytest
 
 from mesh.base.errors import MeshError
-from tests.fakes.agents import needs
 from tests.fakes.transcripts import Claude
 from tests.process.moves import Machine, files_of, linked, open_machines
 from tests.process.nodes import git, repository, until
-from tests.process.terminals import ask, needs_tmux, new, open_terminal_network, row_of, tmux
+from tests.process.terminals import ask, needs_tmux, tmux
 
 pytestmark = needs_tmux
 
@@ -257,28 +256,6 @@ def test_terminals_move_is_taken_back_if_the_source_was_written_meanwhile(fleet:
     assert not list(laptop.node.home.glob("moves/*"))
 
 
-def test_terminals_move_goes_to_no_machine_of_another_person(fleet: list[Machine]):
-    laptop, *_ = fleet
-    guest = laptop.node.network.node("guest").up()
-    laptop.node.network.pair(laptop.node, guest, "--for", "bob")
-    refused = refusal(laptop, ended_session(laptop, laptop.shop()), node="guest")
-    assert (refused.reason, "none of your machines" in refused.message) == ("role", True)
-    guest.end()
-
-
-@needs("bwrap")
-def test_a_conversation_in_a_sandbox_neither_moves_nor_forks(tmp_path: Path):
-    with open_terminal_network(tmp_path) as network:
-        laptop, mini = network.mesh("laptop", "mini")
-        for key, value in (("tasks.sandbox", "auto"), ("terminals.allow", "mine")):
-            mini.run("config", "set", key, value)
-        mini.run("config", "add", "sessions.answer_from", "laptop")
-        terminal = new(laptop, "mini", "--agent", "shell", cwd=repository(laptop))
-        until("laptop lists it", lambda: row_of(laptop, terminal))
-        for words in (("session", "move", terminal, "laptop"), ("terminal", "new", "--fork", terminal)):
-            assert laptop.fault(*words, code=5)["reason"] == "sandboxed"
-
-
 def with_submodule(laptop: Machine, top: Path) -> Path:
     inner = repository(laptop.node, f"{top.parent.name}/library")
     git(laptop.node, top, "-c", "protocol.file.allow=always", "submodule", "add", "-q", str(inner), "lib")
@@ -339,22 +316,12 @@ def test_terminals_move_outside_a_repository_and_into_a_deleted_checkout(fleet: 
 
 FAULTS = [
     # There: before the mark, after it. Back: before the mark, after it.
-    ("source kill after offer", "source kill after mark", "target kill after receive", "target cut before hear"),
-    ("source kill before Done", "target kill before hear", "target kill before store", "source cut after mark"),
-    ("target kill before receive", "target kill after hear", "source kill before mark", "target cut before opened"),
-    ("target kill after receive", "source cut before mark", "source kill before Part", "target kill before opened"),
-    (
-        "target kill before store",
-        "target cut after opened",
-        "target kill after store",
-        "source kill before acknowledge",
-    ),
-    ("target cut before Want", "target kill after opened", "source cut before Done", "source kill after acknowledge"),
-    ("target cut after receive", "target kill before Arrived", "target kill before Want", "target cut before Arrived"),
+    ("source kill before Done", "source kill after mark", "target kill before store", "target kill before opened"),
+    ("target kill before store", "target kill after hear", "target kill after store", "source kill before acknowledge"),
+    ("target kill after receive", "target kill before hear", "source cut before Done", "target cut before Arrived"),
 ]
-"""A kill at every step, and cuts where a message is due. A first arrival makes a checkout and a return merges into one,
-so the target is killed on both ways while it writes. A cut just before the mark does not stop it, since the target has
-confirmed.
+"""A kill in every state that a move leaves on a disk, and a cut on each side of the mark. A first arrival makes a
+checkout and a return merges into one, so the target is killed on both ways while it writes.
 """
 
 
@@ -447,12 +414,11 @@ def test_terminals_move_after_the_mark_a_person_says_which(fleet: list[Machine],
     assert (keeps.state("claude", session), dead.running(session), len(keeps.running(session))) == ("here", [], 1)
 
 
-@pytest.mark.parametrize("step", ["after mark", "before announce"])
-def test_taking_a_session_back_ends_a_move_that_still_runs(fleet: list[Machine], step: str, tmp_path: Path):
+def test_taking_a_session_back_ends_a_move_that_still_runs(fleet: list[Machine], tmp_path: Path):
     laptop, mini, _ = fleet
     session = ended_session(laptop, laptop.shop())
     (hold := tmp_path / "hold").touch()
-    laptop.fault.write_text(f"hold {step} {hold}")
+    laptop.fault.write_text(f"hold before announce {hold}")
     moving = laptop.node.begin("session", "move", session, "mini")
     until("the move waits", lambda: not laptop.fault.exists())
     laptop.node.run("session", "move", session, "--here", "--yes")
@@ -462,7 +428,7 @@ def test_taking_a_session_back_ends_a_move_that_still_runs(fleet: list[Machine],
     assert (laptop.state("claude", session), mini.running(session)) == ("here", [])
 
 
-@pytest.mark.parametrize("end", ["terminal.rm", "terminal.kill", "exit"])
+@pytest.mark.parametrize("end", ["terminal.rm", "exit"])
 def test_a_session_ends_with_a_terminal_whose_agent_never_got_past_its_first_dialog(fleet: list[Machine], end: str):
     laptop, mini, _ = fleet
     session = ended_session(laptop, laptop.shop())

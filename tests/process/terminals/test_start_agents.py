@@ -65,7 +65,7 @@ class Scene:
         wanted = {"status": status, **fields}.items()
 
         def look() -> Any:
-            row = row_of(self.laptop, terminal)
+            row = row_of(self.laptop, terminal, without_git=True)
             return row.items() >= wanted and row["session"] and row
 
         try:
@@ -160,7 +160,7 @@ def test_through_a_relay_a_session_runs_in_a_copy_from_its_start_to_the_other_ag
                 phone.ask(f"/api/inbox/{item['id']}", {"answer": "allow", "digest": item["digest"]})
                 if "git commit" in item["command"]:
                     models.release("commit")
-        return row_of(scene.laptop, terminal).get("last_words") == "first half"
+        return row_of(scene.laptop, terminal, without_git=True).get("last_words") == "first half"
 
     try:
         until("the first half is done", allow_until_done, 70)
@@ -175,7 +175,10 @@ def test_through_a_relay_a_session_runs_in_a_copy_from_its_start_to_the_other_ag
     ask(host, "terminal.kill", terminal=terminal)
     scene.reaches(host, terminal, "ended")
     scene.get(phone, f"/api/sessions/{row['session']}/continue", {"prompt": "Once more.\nSAY continued"})
-    until("it has continued", lambda: allow_until_done() or row_of(scene.laptop, terminal)["last_words"] == "continued")
+    until(
+        "it has continued",
+        lambda: allow_until_done() or row_of(scene.laptop, terminal, without_git=True)["last_words"] == "continued",
+    )
     scene.reaches(host, terminal, "your_turn", last_words="continued", session=row["session"])
     assert "first half" in json.dumps(scene.get(phone, f"/api/sessions/{row['session']}/conversation"))
 
@@ -187,7 +190,12 @@ def test_through_a_relay_a_session_runs_in_a_copy_from_its_start_to_the_other_ag
     assert not models.heard(HANDED_OVER), "nothing switches by itself"
     models.scripts[HANDED_OVER] = "DO cp half.txt whole.txt\nSAY both halves"
     scene.choose(phone, item, "claude on mini")
-    until("it is done", lambda: allow_until_done() or row_of(scene.laptop, terminal).get("last_words") == "both halves")
+    until(
+        "it is done",
+        lambda: (
+            allow_until_done() or row_of(scene.laptop, terminal, without_git=True).get("last_words") == "both halves"
+        ),
+    )
     scene.reaches(host, terminal, "your_turn", agent="claude", last_words="both halves", sandboxed=True)
     assert models.heard("The user's first prompt: \"Write both halves.")
     assert not (tree.parent / "home/.codex/auth.json").exists()
@@ -300,7 +308,7 @@ def stop_and_redirect(scene: Scene, agent: str, model: str) -> tuple[Path, Any]:
         return any(mini.home.glob(f"tasks/{terminal[:16]}-0/tree/half.txt"))
 
     until("its command runs", has_begun, 70)
-    session = until("it is listed", lambda: row_of(laptop, terminal).get("session"))
+    session = until("it is listed", lambda: row_of(laptop, terminal, without_git=True).get("session"))
     [stopped] = scene.get(phone, f"/api/sessions/{session}/stop", {"now": True})["stopped"]
     assert any("sleep 600" in command for command in stopped["ended"]), stopped
     scene.get(phone, f"/api/sessions/{session}/say", {"text": "Do not build.\nSAY redirected\n", "resume": True})

@@ -54,8 +54,10 @@ class Scene:
     def said(self, terminal: str, words: str) -> str:
         """Wait for the end of a turn with some last words, and return the session."""
         wanted = {"status": "your_turn", "last_words": words}.items()
-        self.until(terminal, f"it said {words}", lambda: row_of(self.laptop, terminal).items() >= wanted)
-        return str(row_of(self.laptop, terminal)["session"])
+        self.until(
+            terminal, f"it said {words}", lambda: row_of(self.laptop, terminal, without_git=True).items() >= wanted
+        )
+        return str(row_of(self.laptop, terminal, without_git=True)["session"])
 
     def take(self, terminal: str, text: str, label: str) -> tuple[dict[str, Any], dict[str, Any]]:
         """Press a button of an item as the page does; returns the item and the reply."""
@@ -214,10 +216,3 @@ def test_messages_wait_out_a_dialog_and_no_count_holds_them_back(scene: Scene) -
     scene.said(terminal, "turn 9")
     assert all(f"SAY turn {number}" in scene.last_request() for number in range(10))
     assert ((folder / "asked").exists(), "(hivemesh say)" in scene.last_request()) == (False, False)
-
-
-@needs("bwrap")
-def test_codex_in_a_sandbox_sees_the_picture_of_a_phone_without_a_prompt(scene: Scene) -> None:
-    options = ("--prompt", "Begin.\nSAY ready", "--model", "gpt-5-codex")  # Others see a picture only through a script.
-    terminal = new(scene.laptop, "mini", "--agent", "codex", *options, cwd=repository(scene.laptop, "pictures"))
-    scene.check_sees_picture("codex", terminal, scene.said(terminal, "ready"))

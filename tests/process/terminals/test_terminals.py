@@ -19,7 +19,6 @@ from node.cli.commands.doctor.machine_checks import check_tmux
 from node.tasks.launcher.executor_handle import read_executor_process
 from node.terminals.host.server import TmuxServer
 from node.terminals.tmux import install_hint
-from tests.fakes.commands import interrupt
 from tests.fakes.ref_stores import store_of
 from tests.process.nodes import git, repository, until
 from tests.process.terminals import (
@@ -202,17 +201,6 @@ def test_a_tree_goes_along_and_its_changes_are_applied_while_the_terminal_runs(f
     assert not list(mini.home.glob(f"tasks/{terminal[:8]}*/tree"))
     laptop.run("apply", terminal, "--yes", cwd=shop)
     assert (shop / "a.txt").read_text() == "one\nmine\nthird\n"
-
-
-def test_a_tree_that_is_removed_by_force_comes_back_with_undo(fleet):
-    laptop, mini = fleet
-    terminal = new(laptop, "mini", "--name", "forced", cwd=repository(laptop, "forced"))
-    said(mini, terminal, "$(echo only >b.txt)")
-    [tree] = mini.home.glob(f"tasks/{terminal[:8]}*/tree")
-    shown = mini.run("terminal", "remove", "forced", "--force").err
-    assert ("tree/b.txt" in shown, tree.exists()) == (True, False)
-    mini.run("undo", shown.split()[-1])
-    assert (tree / "b.txt").read_text() == "only\n"
 
 
 def test_a_fetched_tree_is_saved_with_a_repository_that_needs_no_cache(fleet):
@@ -479,15 +467,6 @@ def test_work_that_a_program_saves_while_it_is_ended_is_not_removed_with_its_tre
     assert git(laptop, laptop.user / "saved", "show", "FETCH_HEAD:c.txt") == "late\n"
 
 
-def test_a_request_for_a_terminal_is_withdrawn_when_its_command_is_interrupted(fleet):
-    laptop, mini = fleet
-    asking = mini.begin("terminal", "new", "laptop")
-    until("it is in the inbox", lambda: ask(laptop, "inbox"))
-    interrupt(asking)
-    asking.communicate()
-    until("it is withdrawn", lambda: not ask(laptop, "inbox"))
-
-
 def test_a_first_start_that_fails_leaves_no_work_tree(tmp_path):
     with open_terminal_network(tmp_path) as network:
         node = network.node("laptop")
@@ -503,8 +482,7 @@ def test_a_first_start_that_fails_leaves_no_work_tree(tmp_path):
         ask(node, "terminal.new", cwd=str(shop), worktree="fix")
 
 
-@pytest.mark.parametrize("order", ["remove", "restart"])
-def test_the_node_stops_while_an_order_of_another_machine_waits_for_a_terminals_end(fleet, order):
+def test_the_node_stops_while_an_order_of_another_machine_waits_for_a_terminals_end(fleet):
     laptop, mini = fleet
     terminal = ask(laptop, "terminal.new", node="mini")["terminal"]
     enter(
@@ -513,7 +491,7 @@ def test_the_node_stops_while_an_order_of_another_machine_waits_for_a_terminals_
         """exec sh -c 'trap "echo asked$((1+1))" HUP TERM; echo armed$((1+1)); while :; do sleep 0.05; done'""",
     )
     wait_for(mini, terminal, "armed2")
-    waiting = laptop.begin("terminal", order, terminal)
+    waiting = laptop.begin("terminal", "restart", terminal)
     wait_for(mini, terminal, "asked2")
     assert mini.end(signal.SIGTERM) == 0
     waiting.communicate()

@@ -71,7 +71,9 @@ def reaches(node, host, terminal, status, **fields):
     wanted = {"status": status, **fields}.items()
     try:
         return until(
-            f"it is {status}", lambda: (row := row_of(node, terminal)).items() >= wanted and row["session"] and row, 120
+            f"it is {status}",
+            lambda: (row := row_of(node, terminal, without_git=True)).items() >= wanted and row["session"] and row,
+            120,
         )
     except AssertionError as late:
         raise AssertionError(f"{late}\n{row_of(node, terminal)}\n{picture(host, terminal).rstrip()}") from None

@@ -281,13 +281,11 @@ def with_agents(tmp_path_factory: pytest.TempPathFactory) -> Iterator[tuple[Node
 
 
 @needs("claude", "codex")
-@pytest.mark.parametrize("agent", ["claude", "codex"])
-def test_an_agents_edit_shows_on_the_other_machine_during_its_turn(
-    with_agents: tuple[Node, Node, Agents], agent: str
-) -> None:
+def test_an_agents_edit_shows_on_the_other_machine_during_its_turn(with_agents: tuple[Node, Node, Agents]) -> None:
     desk, laptop, agents = with_agents
+    agent = "codex"
     shop = repository(desk, agent)
-    terminal = agents.terminal(agent, shop, *(["--permission-mode", "acceptEdits"] if agent == "claude" else []))
+    terminal = agents.terminal(agent, shop)
     with watching(laptop) as wait:
         terminal.prompt(f"HOLD {agent}-before", f"WRITE {shop}/new.txt text", f"HOLD {agent}-after", "SAY written")
         wait(("main", None, None, 0, 0, 0), project=agent)

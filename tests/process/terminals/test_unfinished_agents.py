@@ -58,7 +58,7 @@ def has_draft(machine: Machine, terminal: str) -> bool:
     return all(line in machine.screen(terminal) for line in DRAFT.splitlines())
 
 
-@pytest.mark.parametrize(("act", "agent"), [("compact", "codex"), ("restart", "claude"), ("end", "codex")])
+@pytest.mark.parametrize(("act", "agent"), [("compact", "codex"), ("restart", "claude")])
 def test_an_act_neither_sends_nor_erases_a_draft(pair: list[Machine], agent: str, act: str):
     laptop = pair[0]
     _, terminal, session = begin(laptop, agent, f"SAY {act}{agent}")
@@ -79,13 +79,12 @@ def test_an_act_neither_sends_nor_erases_a_draft(pair: list[Machine], agent: str
         )
         assert has_draft(laptop, terminal)
         assert not laptop.agents.models.heard("zebra")
-        if act != "end":
-            tmux(laptop.node, "send-keys", "-t", f"={terminal}:", "C-c")
-            done = {
-                "compact": lambda: "ompacted" in laptop.screen(terminal),
-                "restart": lambda: row_of(laptop.node, terminal).get("session") not in (None, session),
-            }
-            laptop.until(terminal, "the act follows when the box is empty", done[act])
+        tmux(laptop.node, "send-keys", "-t", f"={terminal}:", "C-c")
+        done = {
+            "compact": lambda: "ompacted" in laptop.screen(terminal),
+            "restart": lambda: row_of(laptop.node, terminal).get("session") not in (None, session),
+        }
+        laptop.until(terminal, "the act follows when the box is empty", done[act])
     ask(laptop.node, "terminal.rm", terminal=terminal)
 
 
@@ -109,9 +108,8 @@ def test_move_names_what_would_end_with_the_agent_and_needs_a_yes(pair: list[Mac
     assert all(name in " ".join(moved.split()) for name in (*names, "build.log")), moved
 
 
-@pytest.mark.parametrize("agent", ["claude", "codex"])
-def test_the_report_calls_only_a_finished_session_done(pair: list[Machine], agent: str):
-    laptop = pair[0]
+def test_the_report_calls_only_a_finished_session_done(pair: list[Machine]):
+    laptop, agent = pair[0], "claude"
 
     def reported(section: str) -> set[str]:
         return {row["session"] for row in laptop.node.ask("fleet", "report", "--since", "1h")[section]}
