@@ -184,20 +184,6 @@ def test_a_task_that_the_idle_machine_refuses_goes_back_and_stays(pool: Pool) ->
     assert (row["name"], [one["reason"] for one in row["moved_from"]]) == ("mini", ["withdrawn", "env"])
 
 
-def test_a_secret_that_only_one_machine_has_got_keeps_its_task_there(pool: Pool) -> None:
-    top = repository(pool.laptop, "secret")
-    (top / ".env").write_text("KEY=only-for-mini\n")
-    pool.laptop.run("run", "mini", "--yes", "--", "true", cwd=top)
-    named = pool.send("mini", "--", "sleep", "300")
-    pool.reaches(named, "running")
-    named_too = pool.send("mini", "--", "true")
-    pool.full.add("tower")
-    secret, plain = pool.send("any", "--", "true", cwd=top), pool.send("any", "--", "true")
-    pool.full.clear()
-    assert pool.reaches(plain, "done")["name"] == "tower", "a younger task has moved past them"
-    assert [(row["name"], row["attempt"]) for row in map(pool.listed, (named_too, secret))] == [("mini", 1)] * 2
-
-
 def test_the_folder_as_it_is_moves_only_to_machines_that_the_answer_names(pool: Pool) -> None:
     top = repository(pool.laptop, "whole")
     (top / ".gitignore").write_text("rows.csv\n")

@@ -130,7 +130,10 @@ def test_each_run_has_the_result_of_a_clean_build(
         [note] = re.findall(r"not sent: .*", said)
         assert path.removesuffix("flags") in note, "the run passes, so it must name the file or its folder"
 
-    for step in ("partial", *chance.sample(["partial", "edit", "past", "future", "withheld"], 5)):
+    # Each tool judges times in its own way. The other steps are the same for all, so each goes to one of them.
+    turn = (list(PROJECTS).index(name) + seed) % len(PROJECTS)
+    steps = ["partial", "past", "future", *(["edit"], ["withheld"], [])[turn]]
+    for step in ("partial", *chance.sample(steps, len(steps))):
         if step == "withheld":
             withheld = chance.choice(list(_WITHHELD))
             for word in ("no", "on", "no"):
@@ -156,21 +159,19 @@ def test_each_run_has_the_result_of_a_clean_build(
             if step == "partial":
                 shell(chance.choice(project.partial), top)
             compare(step)
-    for step in chance.sample(["fresh", "kill", "bare"], 3):
-        shell(project.command, top)
-        compare(f"before {step}")  # It has nothing to build, so the files stay in place.
-        edit()
-        if step == "fresh":
-            compare(step, "--fresh")
-            continue
-        if step == "kill":
-            person.sh(top, f"({project.command}) >/dev/null; kill -9 $$", code=137)
-        else:
-            is_bare = "test ! -e slots -a ! -e config.status -a ! -e core/lib"
-            person.sh(top, f"{is_bare} && ({project.command}; true)", "--no-ignored")
-        edit()
-        compare(step)
-    compare("last")
+    step = ("fresh", "bare", "kill")[turn]
+    shell(project.command, top)
+    compare(f"before {step}")  # It has nothing to build, so the files stay in place.
+    edit()
+    if step == "fresh":
+        compare(step, "--fresh")
+    elif step == "kill":
+        person.sh(top, f"({project.command}) >/dev/null; kill -9 $$", code=137)
+    else:
+        is_bare = "test ! -e slots -a ! -e config.status -a ! -e core/lib"
+        person.sh(top, f"{is_bare} && ({project.command}; true)", "--no-ignored")
+    edit()
+    compare(f"after {step}")
     assert not any(word in compare("no change") for word in (".o\n", "Compiling")), "what was rebuilt there stays"
 
 

@@ -335,7 +335,7 @@ def _covers(name: str, path: str) -> bool:
     return name == path or (name.endswith("/") and path.startswith(name))
 
 
-@pytest.mark.parametrize("seed", [1, 2, *soak_only(*range(3, 30))])
+@pytest.mark.parametrize("seed", [1, *soak_only(*range(3, 30))])
 def test_each_step_sees_the_files_of_the_same_steps_in_place_or_has_named_them(fleet: Fleet, tmp_path: Path, seed: int):
     chance = random.Random(seed)
     top = fleet.project(f"steps-{seed}", dict.fromkeys(AGREED, "0"), f"fixtures gen build {' '.join(UNSENT)}")

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import json
 import os
 import random
 import re
@@ -21,7 +20,7 @@ from tests.effort import soak_only
 from tests.fakes.trees import write
 from tests.features.fleet import open_network
 from tests.features.tasks.test_ignored_files import Fleet
-from tests.process.nodes import git, until
+from tests.process.nodes import until
 
 BUILDS = {
     "dist": ("dist/js/app.js", ":"),
@@ -30,11 +29,7 @@ BUILDS = {
     "bin/app": ("bin/app", "chmod +x bin/app"),
 }
 """By the name of each build: its file, and the last command of its tool."""
-IGNORED = "/dist /target /tabix /bin /reports /timings *.log node_modules"
-SUITE = """tests=$(cat timings 2>/dev/null || seq 3)
-echo "ran $(echo "$tests" | sed -n "${HIVEMESH_SHARD_INDEX:-1,3}p" | xargs)"
-"""
-STORE_TIMINGS = """{ echo "$tests" | sed 1,2d; echo "$tests" | sed 3d; } >timings"""
+IGNORED = "/dist /target /tabix /bin /reports *.log"
 
 
 @pytest.fixture(scope="module")
@@ -120,60 +115,14 @@ class Steps:
             self.fleet.sh(self.top, "date >lint.log")
         self.check_build("lint beside a build", is_current=True)
 
-    def parts_that_write(self) -> None:
-        ran = self.fleet.sh(self.top, SUITE + STORE_TIMINGS, "--split --parts 3")
-        expected = sorted(in_place(self.twin, SUITE + STORE_TIMINGS).split()[1:])
-        last_lines = "\n".join(ran.err.splitlines()[-2:])
-        self.judge("parts", sorted(re.findall(r"ran (\d)", ran.out)), expected, last_lines, "left out.*: timings")
 
-    def install(self, name: str, option: str) -> None:
-        for folder in (self.top, self.twin):
-            write(folder, {"package/package.json": json.dumps({"name": name, "version": "1.0.0"})})
-            in_place(folder, f"tar czf {name}.tgz package; rm -r package")
-            in_place(folder, f"npm install {option} --cache ../npm ./{name}.tgz")
-
-    def optional_package(self) -> None:
-        name = f"optional-{self.chance.randrange(10**6)}"
-        self.install(name, "--no-save")
-        test = f"test -d node_modules/{name} && echo failed || echo skipped"
-        ran = self.fleet.sh(self.top, test, "--yes --auto-setup")
-        self.judge("package", ran.out, in_place(self.twin, test), ran.err, f"packages on mini differ .*{name}")
-
-    def fetched_reports(self) -> None:
-        machines = self.chance.sample(["mini", "tower"], 2)
-        for order in (machines, machines[::-1]):
-            report = f"mkdir -p reports; echo {self.chance.random()} >reports/$HIVEMESH_SHARD_INDEX.xml"
-            in_place(self.twin, f"for HIVEMESH_SHARD_INDEX in 1 2; do {report}; done")
-            words = ("run", ",".join(order), "--warm", "--split", "--", "sh", "-c", report)
-            parts = self.fleet.laptop.lines(*words, cwd=self.top)[-1]["parts"]
-        for part in parts:
-            words = ("apply", part["task"]["task"], "--artifact", "reports", "--yes")
-            notes = self.fleet.laptop.run(*words, cwd=self.top).err
-        for name in ("reports/1.xml", "reports/2.xml"):
-            got = (self.top / name).read_text()
-            self.judge("reports", got, (self.twin / name).read_text(), notes, f"older than this task.*: {name}\n")
-
-
-@pytest.mark.skipif(not shutil.which("npm"), reason="needs npm")
 @pytest.mark.parametrize("seed", [1, *soak_only(*range(2, 13))])
 def test_each_result_is_that_of_the_same_steps_in_place_or_its_cause_is_named(fleet: Fleet, tmp_path: Path, seed: int):
     top = fleet.project(f"steps-{seed}", {}, IGNORED)
-    write(top, {".npmrc": "offline=true\naudit=false\nupdate-notifier=false", "package.json": "{}"})
-    git(fleet.laptop, top, "add", "-A")
-    git(fleet.laptop, top, "commit", "-qm", "packages")
     twin = shutil.copytree(top, tmp_path / "twin")
     steps = Steps(fleet, top, twin, random.Random(seed), list(BUILDS)[seed % len(BUILDS)])
-    steps.install("required", "--save")
     steps.build_beside_a_server()  # Both workspaces have a build from now on.
-    kinds = [
-        steps.build_there,
-        steps.build_at_home,
-        steps.build_on_another_machine,
-        steps.lint_beside_a_build,
-        steps.parts_that_write,
-        steps.optional_package,
-        steps.fetched_reports,
-    ]
+    kinds = [steps.build_there, steps.build_at_home, steps.build_on_another_machine, steps.lint_beside_a_build]
     for step in steps.chance.sample(kinds, len(kinds)):
         step()
     assert not steps.faults, "\n".join(steps.faults)

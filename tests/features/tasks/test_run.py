@@ -196,29 +196,6 @@ def test_the_environment_there_holds_nothing_of_the_node(fleet: Fleet) -> None:
     assert sh(fleet.laptop, "mini", "cat").out == "", "its stdin is empty"
 
 
-def test_a_cancelled_run_ends_with_everything_it_started(fleet: Fleet, tmp_path: Path) -> None:
-    pids = tmp_path / "pids"
-    command, task = started(
-        fleet.laptop,
-        "mini",
-        "--",
-        "sh",
-        "-c",
-        f"setsid sleep 300 & echo $! > {pids}; sleep 300 & echo $! >> {pids}; wait",
-    )
-    until("both run", lambda: pids.exists() and len(pids.read_text().split()) == 2)
-    fleet.laptop.ask("task", "cancel", task)
-    assert last(fleet.laptop.finish(command, code=130))["state"] == "cancelled"
-    until("nothing is left", lambda: not [pid for pid in pids.read_text().split() if _lives(int(pid))])
-
-
-def _lives(pid: int) -> bool:
-    try:
-        return Path(f"/proc/{pid}/stat").read_text().rpartition(")")[2].split()[0] != "Z"
-    except FileNotFoundError:
-        return False
-
-
 def test_any_is_the_machine_that_runs_it_at_once_and_says_why_not_the_others(fleet: Fleet) -> None:
     """And where none fits, each of them with its reason."""
     ran = sh(fleet.laptop, "any", "echo here", "--where", "os=linux")

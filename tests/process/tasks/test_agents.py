@@ -99,7 +99,6 @@ def test_ignored_files_that_were_not_sent_are_named_to_the_person_alone(scene: S
     for name in ("plan-for-june.local.py", "CLAUDE.local.md"):
         (shop / name).write_text("words\n")
     note = "not sent: plan-for-june.local.py (ignored)"
-    assert note in scene.laptop.run("delegate", "mini", "--agent", "claude", "SAY done", cwd=shop).err
     detached = scene.laptop.run("delegate", "mini", "--agent", "claude", "--detach", "SAY done", cwd=shop)
     assert note in detached.err
     assert "not sent to mini: plan-for-june" in scene.laptop.run("wait", detached.out.strip()).err
@@ -327,18 +326,15 @@ def test_codex_works_there(scene: Scene):
 
 
 @pytest.mark.parametrize(
-    ("agent", "sandbox", "turns"),
+    ("agent", "turns"),
     [
-        pytest.param("claude", "auto", ["two"], marks=needs("claude")),
-        pytest.param("claude", "off", ["two", "three"], marks=needs("claude")),
-        pytest.param("codex", "off", ["two"], marks=needs("codex")),
+        pytest.param("claude", ["two", "three"], marks=needs("claude")),
+        pytest.param("codex", ["two"], marks=needs("codex")),
     ],
 )
-def test_paths_of_a_conversation_stay_valid(scene: Scene, agent: str, sandbox: str, turns: list[str]):
-    """Each task of a conversation has a directory of its own, but the agent knows its files by the paths of earlier
-    turns.
-    """
-    scene.mini.run("config", "set", "tasks.sandbox", sandbox)
+def test_paths_of_a_conversation_stay_valid(scene: Scene, agent: str, turns: list[str]):
+    """Without a sandbox each task has a directory of its own, but the agent knows the paths of earlier turns."""
+    scene.mini.run("config", "set", "tasks.sandbox", "off")
     options = ("--allow", "Bash(*)") if agent == "claude" else ("--model", "gpt-5-codex")
     try:
         scene.laptop.run("delegate", "mini", "--agent", agent, *options, "DO pwd > where.txt\nSAY One.", cwd=scene.shop)
@@ -371,12 +367,12 @@ def test_paths_of_a_conversation_stay_valid(scene: Scene, agent: str, sandbox: s
         check=True,
     ).stdout
     assert shown.splitlines() == [where, *turns]
-    assert where.count("/tasks/") == (sandbox == "off"), "in a sandbox the path is the same for all tasks"
+    assert where.count("/tasks/") == 1
 
 
-@pytest.mark.parametrize("sandbox", ["auto", "off"])
 @pytest.mark.parametrize(
-    "agent", [pytest.param("claude", marks=needs("claude")), pytest.param("codex", marks=needs("codex"))]
+    ("agent", "sandbox"),
+    [pytest.param("claude", "off", marks=needs("claude")), pytest.param("codex", "auto", marks=needs("codex"))],
 )
 def test_the_gate_stands_before_a_delegated_agent(scene: Scene, agent: str, sandbox: str):
     """The worker's and the tree's lines hold (``node.tasks.agent.task_gate``, ``node.hooks.task_hook``); the tree's

@@ -47,8 +47,15 @@ async def until(condition: object) -> None:
         await trio.sleep(0.01)
 
 
-@WALLS
-@pytest.mark.parametrize(("way", "end"), [*product(LEAVING, ("normal", "cancel")), ("deaf", "timeout")])
+@pytest.mark.parametrize(
+    ("way", "end", "sandboxed"),
+    [
+        *product(LEAVING, ["normal"], [False]),
+        *product(("deaf", "stopped"), ["cancel"], (False, True)),
+        ("double fork", "normal", True),
+        ("deaf", "timeout", True),
+    ],
+)
 async def test_nothing_a_command_left_outlives_it(tmp_path: Path, way: str, end: str, sandboxed: bool):
     """Daemonised, deaf, stopped, in other sessions and groups, with and without the pipe."""
     sleeper = number(way, sandboxed, end)

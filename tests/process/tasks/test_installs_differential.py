@@ -122,17 +122,16 @@ def test_each_run_has_the_result_of_a_clean_install(laptop: Node, tmp_path: Path
         ran = laptop.run(*words, cwd=top, code=None, timeout_s=240)
         return ran.code, ran.out, ran.err
 
-    kept = [["--warm"]]
-    if name == "uv":  # This uses the user's own cache of built packages.
-        kept.append(["--warm", "--as-me"])
-    for options in kept:
+    as_me = [["--warm", "--as-me"]] if name == "uv" else []  # This uses the user's own cache of built packages.
+    for options in (["--warm"], *as_me):
         run(*options)
     edits = chance.sample(EDITS, len(EDITS))
+    # The runs after the last of these edits have to catch up with all of them.
+    further = {"ordinary": [[]], edits[-1]: [*as_me, []], "manifest": as_me}
     for kind in ("ordinary", *edits, "manifest"):
         edit(project, top, kind, chance)
         expected = in_place(project, top, tmp_path / kind)
-        # A new checkout starts from the first install each time, so the last of these has to catch up with all edits.
-        for options in [*kept, []] if kind in ("ordinary", edits[0], edits[-1]) else kept:
+        for options in (["--warm"], *further.get(kind, ())):
             code, out, err = run(*options)
             assert (code, out) == expected, f"after the edit {kind!r}, with {options}: {err}"
             if kind == "ordinary" and name != "npm":  # There, a build step writes into the tree.

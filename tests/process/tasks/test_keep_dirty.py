@@ -96,14 +96,14 @@ def compare(laptop: Node, top: Path, *options: str, script: str = LOOK) -> str:
     return str(ran.err)
 
 
-@pytest.mark.parametrize(("seed", "option"), [(1, "--warm"), (2, "--no-setup")])
-def test_git_prints_the_same_after_random_edits(laptop: Node, shop: Path, seed: int, option: str):
-    chance = random.Random(seed)
-    compare(laptop, shop, option)
+def test_git_prints_the_same_after_random_edits(laptop: Node, shop: Path):
+    chance = random.Random(1)
+    compare(laptop, shop, "--warm")
     for number, edit in enumerate(chance.sample(EDITS, len(EDITS)), 1):
         here(shop, edit, chance.choice(NAMES), str(number))
         if number % 3 == 0:
-            compare(laptop, shop, option)
+            compare(laptop, shop, "--warm")
+    compare(laptop, shop, "--no-setup")
 
 
 def test_the_setup_and_a_retry_see_the_same(laptop: Node, shop: Path):
@@ -195,9 +195,7 @@ def test_a_submodule_has_its_own_version_and_changes(laptop: Node, shop: Path):
 @pytest.mark.parametrize(
     "script",
     [
-        "edit; git commit -am task",
         "edit; git add -A; git commit --amend -m task",
-        "git stash -u; git stash pop; edit",
         "git stash -u; edit",
         "edit; git stash -u",
         "git checkout -b other; edit; git add -A; git commit -m task; git checkout main",

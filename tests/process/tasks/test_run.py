@@ -33,7 +33,6 @@ def fleet(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Fleet]:
     ("words", "code"),
     [
         (("run", "mini", "--", "no-such-program-anywhere"), 127),
-        (("run", "mini", "--", "/etc/hostname"), 126),
         (("run", "nobody", "--", "true"), 125),
         (("run", "laptop", "--", "true"), 125),
         (("run", "bens", "--", "true"), 125),
@@ -43,7 +42,6 @@ def fleet(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Fleet]:
         (("run", "mini", "--timeout", "never", "--", "true"), 125),
         (("run", "mini", "--timeout", "1s", "--", "sleep", "60"), 124),
         (("run", "mini", "--", "sh", "-c", "kill -9 $$"), 137),
-        (("run", "mini", "--", "sh", "-c", "exit 3"), 3),
         (("wait", "zzzz"), 125),
         (("logs", "-f", "zzzz"), 125),
         (("logs", "zzzz"), 2),

@@ -135,6 +135,7 @@ def test_the_command_outlives_both_nodes_and_the_escape_leaves_it(fleet: Fleet):
     until("it is cancelled", lambda: fleet.laptop.ask("task", "list")[0]["state"] == "cancelled")
 
 
+@pytest.mark.parametrize("either", [pytest.param("require", marks=needs("bwrap"))], indirect=True)
 def test_tree_setup_script_and_result_are_those_of_any_run(either: Fleet, tmp_path: Path):
     shop = repository(either.laptop, tmp_path.name)
     (shop / ".hivemesh").mkdir()

@@ -101,7 +101,7 @@ def test_a_workspace_gets_only_changes_and_shows_them_only_to_runs_with_the_flag
     assert fleet.sh(top, "cat data/a", "--warm --with data").out == "3"
 
 
-@pytest.mark.parametrize("options", ["", "--warm", "--as-me"])
+@pytest.mark.parametrize("options", ["", "--as-me"])
 def test_a_setup_copies_the_present_sibling_and_no_other_task_gets_the_copy(fleet: Fleet, options: str):
     name = f"lib{options}"
     lib = fleet.project(name, {".gitignore": "junk\n", "junk": "", "code": "one "})

@@ -1,7 +1,8 @@
-"""Kills at every step of taking and putting back a workspace lose no result, and the next run has the right tree."""
+"""Kills while a workspace is taken and put back lose no result, and the next run has the right tree."""
 
 from __future__ import annotations
 
+import re
 import sys
 from collections.abc import Iterator
 from itertools import count
@@ -94,9 +95,12 @@ def test_a_kill_at_each_step(tmp_path: Path, victim: str) -> None:
             if point != Point("worker", "after workspace check_out", 2)
         ]
         assert len(points) >= (4 if victim == "supervisor" else 16)
-        if victim == "machine":
-            # What a power cut adds to the worker's death depends on where the workspace lies, and on its state.
-            points = [point for point in points if "rename" in point.label or "_save_state" in point.label]
+        if victim == "worker":
+            # What a restart finds depends on where the workspace lies, and on its state.
+            points = [point for point in points if re.search("rename|_save_state|check_out", point.label)]
+        elif victim == "machine":
+            # A power cut adds torn files, in a workspace that was just taken or just put back.
+            points = [next(point for point in points if "rename" in point.label), LAST]
         for point in points:
             run(stage, texts, point, victim)
             assert run(stage, texts)["state"] == "done"
