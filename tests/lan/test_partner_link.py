@@ -20,8 +20,7 @@ from node.base.home.paths import Home
 from node.machines.upkeep.purge import own_paths
 from tests.fakes.agents import needs, open_agents
 from tests.fakes.browser import needs_browser, open_browser
-from tests.fakes.phones import run_in
-from tests.fakes.phones import Visitor
+from tests.fakes.phones import Visitor, run_in
 from tests.fakes.screens import Terminal
 from tests.lan.internet import Host, Internet, open_internet
 from tests.lan.test_phone_ways import LIFE_S, fingerprint, listening, start_pebble, visitor
