@@ -73,13 +73,16 @@ class Page:
             lambda: not self.browser.evaluate(_WAIT, selector, text, False),
         )
 
-    def click(self, selector: str, text: str = "") -> None:
-        """Click an element as soon as it can be used."""
+    def click(self, selector: str, text: str = "", *, by_key: bool = False) -> None:
+        """Click an element as soon as it can be used. ``by_key`` presses Enter, which also hits one that moves."""
 
         def clicked() -> bool:
             [element] = self.find(f":is({selector}){_USABLE}", text).values()
             try:
-                self.browser.call(f"/element/{element}/click")
+                if by_key:
+                    self.browser.call(f"/element/{element}/value", text="\n")
+                else:
+                    self.browser.call(f"/element/{element}/click")
             except AssertionError as error:
                 if "stale element" not in str(error):
                     raise

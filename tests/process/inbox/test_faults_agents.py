@@ -365,6 +365,7 @@ def test_an_approved_plan_runs_once_whatever_its_open_dialog_gets(site: Site, ch
     [item] = run.window.until("it asks anew", lambda: [one for one in run.items() if "short" in one["command"]])
     site.laptop.run("allow", item["id"])
     run.window.until("the work is done", lambda: site.is_called_done(folder.name))
+    run.window.wait_said("made")  # Until its window has shown the turn's end, Codex refuses the choice itself.
     run.window.wait("Implement this plan?")
     run.window.press_until(choice, lambda: "already approved" in run.window.screen())
     assert "Implement this plan?" not in run.window.screen()
