@@ -71,8 +71,9 @@ def items(machines: list[Node]) -> dict[str, Any]:
     Session(laptop, shop).prompt("AskUserQuestion", questions=[question])
     Session(mini, shop).prompt(command="make deploy")
     Session(mini, shop).prompt("Write", file_path="/srv/shop/.env", content="KEY=ghp_" + "a1B2c3D4e5F6" * 3)
-    Agent(laptop, shop, "Write the changelog").reply("Half done.", tokens=900_000).write("idle")
-    laptop.run("rule", "add", "limit usd=1 per=session then=pause")
+    # The limit leaves out the sessions above, which have no transcript from which it could count.
+    Agent(laptop, "/srv/notes", "Write the changelog").reply("Half done.", tokens=900_000).write("idle")
+    laptop.run("rule", "add", "limit usd=1 per=session project=notes then=pause")
     verb(mini, "config.set", key="runs", value="ask")
     run_task(laptop, mini, "echo", "refused")
     [task] = until("the task waits", lambda: [row for row in verb(mini, "inbox") if row["kind"] == "task"])

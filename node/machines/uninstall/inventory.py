@@ -55,6 +55,7 @@ class Inventory:
         kept: Work trees and refs that cannot be removed safely.
         fleet: Names of the other machines.
         elsewhere: Describes the work that stays on them, and is not saved.
+        is_in_backup: Another computer may have this machine's key, from a backup.
     """
 
     work: list[Work]
@@ -64,6 +65,7 @@ class Inventory:
     kept: list[Path]
     fleet: list[str]
     elsewhere: list[str]
+    is_in_backup: bool
 
 
 def take_inventory(home: Home, user: Path, cwd: str | None) -> Inventory:
@@ -105,8 +107,9 @@ def take_inventory(home: Home, user: Path, cwd: str | None) -> Inventory:
     kept = [path for path in trees if path not in removed and path.exists()]
     names = fleet or {}
     elsewhere = list(_work_elsewhere(home, moves, names))
+    kept += unreadable
     return Inventory(
-        work, repositories, [*moved, *carry], parents, [*kept, *unreadable], sorted(names.values()), elsewhere
+        work, repositories, [*moved, *carry], parents, kept, sorted(names.values()), elsewhere, _is_in_backup(home)
     )
 
 
@@ -141,8 +144,8 @@ def _fleet(home: Home) -> dict[str, str] | None:
         return None
 
 
-def is_in_backup(home: Home) -> bool:
-    """Tell whether the history has a backup or a restore, after which another computer may have this machine's key."""
+def _is_in_backup(home: Home) -> bool:
+    """Tell whether the history has a backup or a restore."""
     with suppress(MeshError):
         for event in ("backup.made", "backup.restored"):
             if read_once(home.journal_db, partial(read_latest, event=event, since_ms=0, equal={}, limit=1)):

@@ -27,7 +27,7 @@ from node.cli.shared.agents.hook_checks import plugins_of, refuse_agents
 from node.cli.shared.node.autostart import start_node
 from node.cli.shared.node.daemonize import stop_node
 from node.hooks.plugins.install import Plugin
-from node.machines.uninstall.inventory import Inventory, is_in_backup, take_inventory, task_title
+from node.machines.uninstall.inventory import Inventory, take_inventory, task_title
 from node.machines.uninstall.remove import end_processes, exports_of, remove_files
 from node.machines.uninstall.save import PREFIX, SavedFolder
 from node.machines.update.installation import Installation
@@ -92,7 +92,7 @@ def _plan(console: Console, plugins: list[Plugin], inventory: Inventory) -> dict
         "saved": None,
         "told": None,
         "duplicate": False,
-        "in_backup": is_in_backup(home),
+        "in_backup": inventory.is_in_backup,
         "kept": list(map(str, inventory.kept)),
         "remove_package": Installation().removal_command(),
     }
@@ -146,7 +146,7 @@ def _carry_out(console: Console, plugins: list[Plugin]) -> dict[str, object]:
     inventory, running = look(), running_tasks(home)
     folder.save(one for one in inventory.work if one.path not in running)
     left = {}
-    if inventory.fleet and not is_in_backup(home):  # Leaving would also remove the computer that has the backup's key.
+    if inventory.fleet and not inventory.is_in_backup:  # Leaving would also remove a computer that has restored it.
         left = _leave(console)
     _stop(home)
     end_processes(home)
