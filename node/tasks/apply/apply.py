@@ -508,12 +508,11 @@ class Results:
 
         Only the last attempt can be applied or dismissed.
         """
-        is_kept = task.result is not None and task.result.is_kept
-        return is_kept and self.waits(task) and self._context.store.attempts(task.key)[-1].key == task.key
+        return task.has_kept_result and self.waits(task) and self._context.store.attempts(task.key)[-1].key == task.key
 
     def decided_ms(self, task: Task) -> int:
         """Return the time at which a kept result was last applied or dismissed, or 0."""
-        if task.result is None or not task.result.is_kept:
+        if not task.has_kept_result:
             return 0
         marks = [self._context.folder_of(task.key) / name for name in (NOTE, DISMISSED)]
         return max((int(mark.stat().st_mtime * 1000) for mark in marks if mark.exists()), default=0)

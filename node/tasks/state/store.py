@@ -597,15 +597,15 @@ class TaskStore:
         return [task for task in found if task.spec.project == project]
 
     def with_kept_result(self) -> list[Task]:
-        """Read the tasks whose changes are only in their directory, oldest first."""
+        """Read the tasks with changes that may be kept, oldest first."""
         query = (
             "SELECT side, requester, task, attempt, result FROM task WHERE side = ? AND result <> x''"
-            " AND answers <> x'' ORDER BY created_ms"
+            " AND (answers <> x'' OR agent <> x'') ORDER BY created_ms"
         )
         keys = [
             Key(*key)
             for *key, result in self._rows(query, REQUESTED)
-            if decode_untrusted(TaskResult, result, bytes_max=RESULT_BYTES_MAX).is_kept
+            if decode_untrusted(TaskResult, result, bytes_max=RESULT_BYTES_MAX).tip
         ]
         return list(filter(None, map(self.get, keys)))
 

@@ -229,6 +229,11 @@ class Task:
         return self.state in FINAL
 
     @property
+    def has_kept_result(self) -> bool:
+        """True for the result of a person's run or of an agent, which does not expire while it waits."""
+        return self.result is not None and (self.result.is_kept or self.spec.agent is not None)
+
+    @property
     def has_moved(self) -> bool:
         """True for an attempt that has ended because its task moved to another machine."""
         return self.any_machine is not None and self.any_machine.has_moved

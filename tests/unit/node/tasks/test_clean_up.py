@@ -2,11 +2,13 @@
 
 from __future__ import annotations
 
+import os
 from dataclasses import replace
 from typing import Any
 
-from node.base.messages.agents import AgentSpec
+from node.base.messages.agents import AgentReport, AgentSpec
 from node.base.storage.checksummed import write_object
+from node.tasks.apply.apply import DISMISSED
 from node.tasks.gc import DAY_MS, remove_orphans, sweep_old
 from node.tasks.several.watch import SupersededRuns
 from node.tasks.state.ref_store import locate_store, tidy_stores
@@ -44,6 +46,32 @@ async def test_an_old_task_stays_while_somebody_may_still_want_its_result(tmp_pa
         await sweep_old(desk.context)
         assert not desk.folder(plain).exists()
         assert all(desk.folder(task).exists() for task in (waiting, dismissed, unfetched, marked, continued))
+
+
+async def test_an_agents_result_waits_in_the_list_until_a_day_after_the_person_has_decided(tmp_path):
+    async with open_desk(tmp_path) as desk:
+        long_ago_ms = desk.context.now_ms() - 30 * DAY_MS
+        delegated = {
+            "spec": {"agent": AgentSpec("claude", "go")},
+            "agent": AgentReport(session="s"),
+            "origin": b"/shop",
+            "result": replace(CHANGED, ref="refs/hivemesh/task"),
+            "created_ms": long_ago_ms,
+        }
+        waiting = await add_old(desk, **delegated)
+        dismissed = await add_old(desk, **delegated)
+        of_an_agent = await add_old(desk, agent_depth=1, **delegated)
+        await desk.tasks.results.dismiss(dismissed)
+        await sweep_old(desk.context)
+        assert [task.key for task in desk.tasks.listed(with_kept=True)] == [waiting.key]
+        assert desk.stored(dismissed) is not None
+        assert desk.stored(of_an_agent) is None
+
+        earlier_s = (desk.context.now_ms() - 2 * DAY_MS) / 1000
+        os.utime(desk.folder(dismissed) / DISMISSED, (earlier_s, earlier_s))
+        await sweep_old(desk.context)
+        assert desk.stored(dismissed) is None
+        assert desk.stored(waiting) is not None
 
 
 async def test_uncollected_work_and_unapplied_artifacts_are_saved_before_their_task_goes(tmp_path):
