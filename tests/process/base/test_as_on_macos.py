@@ -18,6 +18,7 @@ from tests.process.as_on_macos import FILES_MAX, Mac, make_copy
 from tests.process.jobs import PLANNER, REVIEWER, WRITER, Fleet, done, job_models, kill_tasks, letter, with_agents
 from tests.process.nodes import repository, until
 from tests.process.terminals import ask, enter, needs_tmux, new, open_terminal_network, row_of, tmux, wait_for
+from tests.released.installation import Environment
 
 MAKEFILE = f"""\
 all:
@@ -41,7 +42,10 @@ how = { size = "S", test = "check", covers = ["R1"] }
 
 @pytest.fixture(scope="module")
 def program(tmp_path_factory):
-    return make_copy(tmp_path_factory.mktemp("copy"))
+    """The copy's ``hivemesh``, on a Python that has the cache of ``tests/startup`` in spite of ``-E``."""
+    (environment := Environment(tmp_path_factory.mktemp("python"))).create()
+    python = str(environment.program.with_name("python"))
+    return tuple(python if word == sys.executable else word for word in make_copy(tmp_path_factory.mktemp("copy")))
 
 
 @pytest.fixture(scope="module")

@@ -19,7 +19,7 @@ from node.tasks.gc import BATCH
 from tests.fakes.service_managers import ServiceManagers
 from tests.process.machines.test_doctor import namespace
 from tests.process.nodes import Node, repository, until
-from tests.process.troubles import SYSTEM_PATH, open_clinic, patient, program, rows, start
+from tests.process.troubles import SYSTEM_PATH, open_clinic, patient, program, rows, start, up
 
 
 @pytest.fixture
@@ -59,7 +59,7 @@ def test_a_bare_path_finds_the_users_agent_and_offers_no_other(mini: Node):
     (own := mini.user / ".local/bin").mkdir(parents=True)
     program(mini, "claude", "echo 2.1.357").rename(own / "claude")
     mini.environ |= {"PATH": "/usr/bin:/bin", "ANTHROPIC_API_KEY": "key-of-the-test"}
-    start(mini, laptop := patient(mini.network, "laptop"))
+    up(mini, laptop := patient(mini.network, "laptop"))
     mini.network.pair(laptop, mini)
     assert mini.ask("status")["agents"] == {"claude": ""}
     refused = laptop.run("delegate", "mini", "--agent", "codex", "hello", cwd=repository(laptop), code=125)

@@ -117,12 +117,9 @@ def test_every_service_works_again_after_an_error_and_lists_name_a_machine_that_
 
 
 def test_a_node_outlives_its_files_and_its_job_goes_on_after_a_restart(tmp_path: Path) -> None:
-    def install() -> None:
-        for name in ("mesh", "node", "hive", "query"):
-            shutil.copytree(Path(package.__file__).parents[1] / name, files / name)
-
     files, gate = tmp_path / "files", tmp_path / "gate"
-    install()
+    for name in ("mesh", "node", "hive", "query"):
+        shutil.copytree(Path(package.__file__).parents[1] / name, files / name)
     with open_network(tmp_path) as network:
         ana, ben = network.node("ana"), network.node("ben").up()
         own = (
@@ -136,7 +133,7 @@ def test_a_node_outlives_its_files_and_its_job_goes_on_after_a_restart(tmp_path:
         )
         until("the step runs", lambda: starts(gate))
 
-        shutil.rmtree(files)
+        aside = files.rename(tmp_path / "aside")
         assert "restart the node" in "".join(ana.ask("status")["warnings"])
         assert "replaced" in ben.run("lesson", "skills").err
         assert "no answer from ana" in ben.run("mail", "role", "list").err
@@ -147,7 +144,7 @@ def test_a_node_outlives_its_files_and_its_job_goes_on_after_a_restart(tmp_path:
         assert ana.run("down").out
         assert ana.end(None) == 0
 
-        install()
+        aside.rename(files)
         ana.up("--runs", "mine", through=own, listen=listen)
         reaches(ana, job, "ready")
         assert (starts(gate), "restart" in "".join(ask(ana, "status")["warnings"])) == (1, False)

@@ -164,14 +164,15 @@ def test_the_keys_of_the_tree_and_the_pages(user: User) -> None:
         hides(window, " leaf ")
         window.keys(".", "everything again", "Enter")
         window.shows(" leaf ")
-        for key, text in (
-            ("a", "Inbox"),
-            ("P", "How work is checked"),
-            ("S", "Tab group"),
-            ("?", "In a terminal, press Ctrl-b first"),
+        for keys, *texts in (
+            (["C-b", "a"], "Inbox"),
+            (["C-b", "P"], "How work is checked", "Tab lessons"),
+            (["C-b", "S"], "Tab group"),
+            ([".", "models", "Enter"], "reviewer", "writer.small"),
+            (["C-b", "?"], "In a terminal, press Ctrl-b first"),
         ):
-            after_prefix(window, key)
-            window.shows(text)
+            window.keys(*keys)
+            window.shows(*texts)
         window.keys("q")
         after_prefix(window, ".", "hold", "Enter", "y")
         window.shows("HELD")
@@ -219,7 +220,7 @@ def test_the_orchestrator_from_the_first_goal_to_the_next(user: User) -> None:
     fleet.on("You write a specification").play(letter("document.md", "- R1: the 6th try is refused"))
     fleet.on("You read a design").play(letter("verdict.json", {"verdict": "approve"}))
     required = 'requirement = [{ id = "R1", text = "the 6th try is refused" }]\n'
-    fleet.on(PLANNER).play(letter("plan.toml", HEAD + required + task("one", more=covers) + task("two", more=covers)))
+    fleet.on(PLANNER).play(letter("plan.toml", HEAD + required + task("one", more=covers)))
     fleet.on("You size a goal").play(letter("document.md", "large"))
     fleet.home.run("config", "set", "jobs.docs_dir", "docs/anthrex")
     assert user.run('run start --goal "add rate limiting"', code=3).out == ""
@@ -331,9 +332,7 @@ def test_a_run_is_held_told_edited_and_cancelled(user: User) -> None:
 
 def test_a_worker_is_made_to_wait_and_gets_the_newest_work(user: User) -> None:
     fleet, file = user.fleet, user.fleet.home.user / "wait.toml"
-    file.write_text(
-        f'goal = "g"\n{HEAD}[profile]\ncheck = "true"\n' + task("slow", "HOLD slow\\n") + task("fast", "HOLD fast\\n")
-    )
+    file.write_text(task("slow", "HOLD slow\\n") + task("fast", "HOLD fast\\n"))
     job = user.run(f"run start --plan {file} --yes").out.strip()
     until("both work", lambda: {"slow", "fast"} <= fleet.holding, AGENTS_S)
     user.run(f"run message {job} --kind stop_and_wait slow the other goes first")

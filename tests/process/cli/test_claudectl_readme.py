@@ -24,6 +24,7 @@ from typing import Any
 import pytest
 
 from node.base.home.lock import lock_holder
+from node.cli.commands.doctor import drill
 from tests.fakes.agents import needs, open_agents
 from tests.fakes.chat_server import completion, open_chat_server, response
 from tests.fakes.commands import call_here
@@ -33,7 +34,7 @@ from tests.fakes.ports import free_port
 from tests.fakes.screens import Terminal
 from tests.process.coordination import AgentProcess, Session, home_of, operate
 from tests.process.jobs import PLANNER, WRITER, Fleet, letter, open_job_fleet, with_agents
-from tests.process.nodes import NEAR_S, Node, Ran, open_network, repository, until
+from tests.process.nodes import NEAR_S, Node, Ran, repository, until
 from tests.process.terminals import open_terminal_network, wait_for
 
 SETTINGS = 'discovery = false\napi.listen = "off"\nhive.distil = "off"\n'
@@ -507,11 +508,12 @@ def test_a_reader_of_claudectl_s_readme_gets_what_it_promises(tmp_path: Path, tm
         record(you)
 
 
-def test_the_drill_needs_no_node_and_leaves_none(tmp_path: Path):
-    line = "claudectl coord eval"
-    with open_network(tmp_path) as network:
-        ran = (node := network.node("laptop")).run(*line.split(), timeout_s=600)
-        assert ("10 of 10 scenarios passed" in ran.out + ran.err, node.home.exists()) == (True, False)
+def test_the_drill_needs_no_node_and_leaves_none(tmp_path: Path, monkeypatch: pytest.MonkeyPatch):
+    """With one scenario; ``tests/process/coordination/test_tools.py`` runs all ten."""
+    line, home = "claudectl coord eval", tmp_path / "home"
+    monkeypatch.setattr(drill, "SCENARIOS", dict([next(iter(drill.SCENARIOS.items()))]))
+    ran = call_here(home, *line.split())
+    assert (ran.code, "1 of 1 scenarios passed" in ran.out + ran.err, home.exists()) == (0, True, False), ran
 
 
 @needs("tmux", "claude")

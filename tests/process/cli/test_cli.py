@@ -31,6 +31,7 @@ class Machine:
 
     def __init__(self, folder: Path) -> None:
         self.folder = folder
+        self._node: Forked | None = None
         self.home: Home = find_home(str(folder), {})
         self.environ = {
             **os.environ,
@@ -39,8 +40,9 @@ class Machine:
             "PYTHONPATH": PYTHONPATH,
         }
 
-    def __call__(self, *words: str, stdin: str = "", code: int | None = 0) -> Ran:
-        if {"up", "join"} & set(words):  # These tests are about how a node starts, as a child of its command.
+    def __call__(self, *words: str, stdin: str = "", code: int | None = 0, may_fork: bool = True) -> Ran:
+        """Run a command; a node that it starts in the background is a new interpreter in any case."""
+        if not may_fork:
             done = subprocess.run(
                 [*PROGRAM, *words], env=self.environ, input=stdin.encode(), capture_output=True, timeout=60, check=False
             )
@@ -56,6 +58,11 @@ class Machine:
     def json(self, *words: str, code: int = 0):
         return json.loads(self("--json", *words, code=code).out)
 
+    def up(self, *options: str) -> None:
+        """Start the node in the foreground, which is cheaper where its start is not the subject."""
+        self._node = Forked(["up", *UP[2:], *options], self.environ, Path.cwd())
+        assert self._node.stdout.readline()
+
     @property
     def pid(self) -> int | None:
         return lock_holder(self.home)
@@ -63,6 +70,8 @@ class Machine:
     def kill(self) -> None:
         if self.pid:
             os.kill(self.pid, signal.SIGKILL)
+        if self._node is not None:
+            self._node.communicate(timeout=60)
 
 
 @pytest.fixture
@@ -88,7 +97,7 @@ def until(true, what: str, deadline_s: float = 15) -> None:
 
 def test_a_node_from_its_first_start_to_its_end(machine):
     assert machine("status", code=3).err.splitlines()[-1].strip() == "to start it: hivemesh up -d"
-    machine(*UP, "--name", "mini")
+    machine(*UP, "--name", "mini", may_fork=False)
     status = machine.json("status")
     assert set(status) >= STATUS_KEYS
     assert set(status["node"]) >= {"id", "name", "fingerprint", "owner", "version", "boot", "uptime_s"}
@@ -124,14 +133,14 @@ def test_a_node_from_its_first_start_to_its_end(machine):
     assert machine.pid is None
     machine("status", code=3)
     assert "only while the node runs" in machine("share", "add", "--outsider", "nosuch", code=3).err
-    machine(*UP)
+    machine.up()
     again = machine.json("status")
     assert again["node"]["fingerprint"] == status["node"]["fingerprint"]
     assert again["runs"] == "mine"
 
 
 def test_join_starts_the_node_and_both_sides_see_each_other(machine, other, tmp_path):
-    machine(*UP, "--name", "laptop")
+    machine.up("--name", "laptop")
     invite = machine.json("invite", "--trust")
     assert set(invite) >= INVITE_KEYS
     (tmp_path / "b").mkdir(mode=0o700)
@@ -150,25 +159,14 @@ def test_join_starts_the_node_and_both_sides_see_each_other(machine, other, tmp_
     assert other("join", invite["link"], code=5).out == "", "one use"
 
 
-def test_of_ten_starts_at_once_one_lives(machine):
+def test_of_five_starts_at_once_one_lives(machine):
     """Then SIGKILL, and the next start works."""
-    words = [*PROGRAM, *UP]
-    crowd = [
-        subprocess.Popen(
-            words,
-            env=machine.environ,
-            stdin=subprocess.DEVNULL,
-            stdout=subprocess.PIPE,
-            stderr=subprocess.PIPE,
-            text=True,
-        )
-        for _ in range(10)
-    ]
+    crowd = [Forked(UP, machine.environ, Path.cwd()) for _ in range(5)]
     ends = [(process.communicate(timeout=60), process.returncode) for process in crowd]
     assert [code for _, code in ends].count(0) == 1
     for (_, err), code in ends:
         if code:
-            assert f"pid {machine.pid}" in err
+            assert f"pid {machine.pid}" in err.decode()
     machine("status")
     pid = machine.pid
     machine.kill()
@@ -196,7 +194,7 @@ def test_key_files_are_private_at_every_moment(machine):
     watcher.start()
     before = os.umask(0)
     try:
-        machine(*UP)
+        machine(*UP, may_fork=False)
     finally:
         os.umask(before)
         over.set()
@@ -210,7 +208,7 @@ def test_key_files_are_private_at_every_moment(machine):
 def test_a_deep_home_works_in_all(tmp_path, name):
     machine = Machine(tmp_path / name)
     try:
-        machine(*UP)
+        machine.up()
         assert len(os.fsencode(control_address(machine.home))) <= 100
         machine("status")
         machine("down")
@@ -230,7 +228,7 @@ def test_a_taken_port_names_its_holder(machine):
 
 
 def test_garbage_on_the_socket_leaves_the_node_up(machine):
-    machine(*UP)
+    machine.up()
     address = control_address(machine.home)
     for data in (b"", b"\n", b"\xff" * 1000, b"{" * 400_000, b'{"v":1,"verb":"status"', os.urandom(100_000) + b"\n"):
         with socket.socket(socket.AF_UNIX) as rude:

@@ -22,7 +22,7 @@ import pytest
 
 from node.base.system.program import command_line
 from tests.process.nodes import ROOT, Network, Node, open_network, repository
-from tests.released.installation import build
+from tests.released.installation import _borrow_byte_code, build
 
 CANARIES = ("node/__init__.py", "mesh/__init__.py", "hive/__init__.py", "query.py", "json.py", "socket.py", "trio.py")
 PROGRAMS = ("git", "sh", "env", "bwrap", "nice", "cp", "cat", "python3", "gcc", "systemd-inhibit", "notify-send")
@@ -103,7 +103,8 @@ def program(tmp_path_factory: pytest.TempPathFactory) -> Path:
     dependencies = {sysconfig.get_path("purelib"), sysconfig.get_path("platlib")}
     (packages_of(python) / "dependencies.pth").write_text("\n".join(dependencies))
     pip = (sys.executable, "-m", "pip", "--python", str(python), "install", "--quiet", "--no-index", "--no-deps")
-    subprocess.run([*pip, str(build(folder))], cwd=folder, check=True)
+    subprocess.run([*pip, "--no-compile", str(build(folder))], cwd=folder, check=True)
+    _borrow_byte_code(packages_of(python) / "hivemesh/packages")
     return python.with_name("hivemesh")
 
 

@@ -17,7 +17,7 @@ from tests.process.nodes import until
 from tests.process.prompts import verb
 from tests.process.terminals import enter, needs_tmux, new, power_off, row_of, wait_for
 
-PLAN = HEAD + planned_step("one") + planned_step("two")
+PLAN = HEAD + planned_step("one") + planned_step("two", 'deps = ["one"]')
 
 
 @pytest.fixture(scope="module")

@@ -168,16 +168,3 @@ def test_conversation_role_recording_and_mode(fleet: Fleet):
         window.shows("New terminal")
         window.keys("C-c", "q")
         window.ends(0)
-
-
-def test_settings_lead_to_the_models_and_the_profile_to_the_lessons(fleet: Fleet):
-    with open_window(fleet.mini, fleet.mini.words("anthrex"), (100, 30), fleet.shop) as window:
-        window.shows("Ctrl-b ? help")
-        window.keys("C-b", "S")
-        window.shows("Tab group")
-        window.keys(".", "models", "Enter")
-        window.shows("reviewer", "writer.small")
-        window.keys("C-b", "P")
-        window.shows("Tab lessons")
-        window.keys("Tab")
-        window.shows("No lessons yet")

@@ -8,7 +8,6 @@ import os
 import re
 import signal
 import subprocess
-import sys
 import tempfile
 from collections.abc import Iterator
 from pathlib import Path
@@ -27,20 +26,14 @@ from node.undo.loss import Loss
 from node.undo.save import set_aside
 from tests.fakes.service_managers import ServiceManagers
 from tests.fakes.transcripts import Claude
+from tests.process import crashing
 from tests.process.jobs import job_models, with_agents
 from tests.process.nodes import NEAR_S, Network, Node, git, repository, until
+from tests.process.preloaded import Forked
 from tests.process.prompts import Session
 from tests.process.terminals import ask, enter, needs_tmux, new, open_terminal_network
 
 UNINSTALL = ("self", "uninstall", "--yes")
-KILLED_AFTER = """
-import importlib, os, sys
-module, name = importlib.import_module(sys.argv.pop(1)), sys.argv.pop(1)
-step = getattr(module, name)
-setattr(module, name, lambda *args: (step(*args), os.kill(os.getpid(), 9)))
-from node.cli.entry import main
-main()
-"""
 
 
 class UsualNode(Node):
@@ -267,18 +260,12 @@ def test_a_failed_save_changes_nothing_and_a_killed_run_can_be_repeated(network:
     assert "cannot be saved" in laptop.fault(*UNINSTALL, code=1, HOME=str(laptop.user / "missing"))["message"]
     assert laptop.ask("self", "uninstall", "--dry-run") == plan
 
-    steps = ("uninstall.repositories write_bundle", "uninstall.remove end_processes", "uninstall.remove remove_traces")
+    steps = ("repositories:write_bundle", "remove:end_processes", "remove:remove_traces")
     try:
         for step in steps:
-            words = [
-                sys.executable,
-                "-c",
-                KILLED_AFTER,
-                *f"node.machines.{step}".split(),
-                *laptop.words(*UNINSTALL)[3:],
-            ]
-            killed = subprocess.run(words, env=laptop.environ, cwd=shop, timeout=5 * NEAR_S, check=False)
-            assert killed.returncode == -signal.SIGKILL
+            words = [f"node.machines.uninstall.{step}", "after", "1", *laptop.words(*UNINSTALL)[3:]]
+            killed = Forked(words, laptop.environ, shop, script=crashing.__file__)
+            laptop.finish(killed, UNINSTALL, code=-signal.SIGKILL, timeout_s=5 * NEAR_S)
     finally:
         laptop.run("down", code=None)
     until("mini is alone", lambda: ask(mini, "status")["mesh"]["members"] == 1)
