@@ -209,6 +209,9 @@ def test_the_claims_of_a_frozen_node_and_of_a_frozen_session_run_out_and_the_hoo
     """A third holder runs all the time, and keeps a claim of the same life."""
     (laptop, mini), (here, there) = fleet.nodes, clones(*fleet.nodes)
 
+    def is_held(claim: str) -> bool:
+        return any((one["claim"], one["state"]) == (claim, "held") for one in operate(laptop, "claim.list")["claims"])
+
     def has_lost(holder: Session) -> bool:
         rows = laptop.lines("self", "events", "--since", "1h")
         return any(row["event"] == "claim.broken" and row["session"] == holder.id for row in rows)
@@ -216,12 +219,13 @@ def test_the_claims_of_a_frozen_node_and_of_a_frozen_session_run_out_and_the_hoo
     take(laptop, here, "other")
     session, awake, asleep = fleet.session(mini, there), fleet.session(laptop, here), fleet.session(laptop, here)
     awake.call("claim.take", paths=["awake.py"], mode="exclusive", minutes=1)
-    asleep.call("claim.take", paths=["asleep.py"], mode="exclusive", minutes=1)
+    lost = asleep.call("claim.take", paths=["asleep.py"], mode="exclusive", minutes=1)
     asleep.process.child.send_signal(signal.SIGSTOP)
     held = session.call("claim.take", paths=["db"], mode="exclusive", minutes=1)
     mini.process.send_signal(signal.SIGSTOP)
     try:
-        until("the frozen session has lost its claim", lambda: has_lost(asleep), 120)
+        until("the frozen session has lost its claim", lambda: not is_held(lost["claim"]), 120)
+        until("the journal has it", lambda: has_lost(asleep), 120)
         until("the hook denies it", lambda: edit(session, "db/001.sql")[0] == "deny", 120)
         assert edit(session, "a.py")[0] == "none"
     finally:

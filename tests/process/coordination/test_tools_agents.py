@@ -13,7 +13,6 @@ from typing import Any
 import pytest
 
 from tests.fakes.agents import Agents, needs
-from tests.process.cli.test_init import tree
 from tests.process.coordination import Fleet, open_fleet, operate
 from tests.process.nodes import Node, repository, until
 
@@ -149,11 +148,18 @@ def test_the_subagent_triage_is_offered_and_codex_gets_a_skill_when_it_is_named(
 def test_remove_undoes_what_init_wrote_after_both_agents_used_it_and_keeps_the_roles(tmp_path: Path):
     """The agents write into their folders too, so each file must be as before ``init`` or as they left it."""
 
+    def content(path: Path) -> bytes | None:
+        if path.is_symlink():  # Codex has several links to its large program.
+            return bytes(path.readlink())
+        return path.read_bytes() if path.is_file() else None
+
     def files(node: Node) -> dict[Path, bytes | None]:
         # The node may read Codex's log at any time. SQLite then creates a -shm and an empty -wal, which hold no data.
         return {
             path: data
-            for path, data in (tree(node.user / ".claude") | tree(node.user / ".codex")).items()
+            for name in (".claude", ".codex")
+            for path in (node.user / name).rglob("*")
+            for data in [content(path)]
             if not (path.match("logs_*.sqlite-shm") or (path.match("logs_*.sqlite-wal") and not data))
         }
 

@@ -133,6 +133,7 @@ def rows(node: Node) -> list[dict[str, Any]]:
 
 
 ASK = 'said.append(tool("publish", to="caller", kind="question", text="Which colour?"))'
+ENDLESS = "import signal; signal.pause()"
 
 
 def test_a_session_delegates_is_asked_answers_and_applies(fleet: Fleet, session: Session):
@@ -170,9 +171,8 @@ def test_a_session_delegates_is_asked_answers_and_applies(fleet: Fleet, session:
     assert operate(mini, "task", task=begun["id"])["state"] == "done"
 
 
-@pytest.mark.parametrize(
-    ("args", "words"),
-    [
+def test_a_wrong_order_gets_one_sentence(fleet: Fleet):
+    for args, words in (
         ({"prompt": " "}, "the prompt is empty"),
         ({"prompt": "x", "budget_usd": -1}, "budget_usd must be"),
         ({"prompt": "x", "budget_usd": True}, "budget_usd must be"),
@@ -180,11 +180,9 @@ def test_a_session_delegates_is_asked_answers_and_applies(fleet: Fleet, session:
         ({"prompt": "x", "on": "nowhere"}, "nowhere"),
         ({"prompt": "x", "after": "zzzz"}, "there is no task"),
         ({"prompt": "x", "on": "\ud800"}, "UTF-8"),
-    ],
-)
-def test_a_wrong_order_gets_one_sentence(fleet: Fleet, args: dict[str, object], words: str):
-    with pytest.raises(NodeError, match=words):
-        operate(fleet.nodes[0], "work.submit", **args)
+    ):
+        with pytest.raises(NodeError, match=words):
+            operate(fleet.nodes[0], "work.submit", **args)
 
 
 def test_a_command_runs_elsewhere_in_one_call_as_it_does_here(session: Session):
@@ -346,9 +344,12 @@ def test_the_tasks_of_a_session_stay_within_its_limit(tmp_path: Path):
     with open_workers(tmp_path, "laptop", "mini", settings=settings) as fleet:
         session = new_session(fleet)
         assert session.refused("work.submit", prompt="x", agent="codex")["reason"] == "agent_limit"
-        assert [
-            session.call("work.submit", prompt=program("letters()"), budget_usd=2)["budget_usd"] for _ in range(4)
-        ] == [0.05, 0.02, 0.01, 0.01]
+        assert [session.call("work.submit", prompt=program(ENDLESS), budget_usd=2)["budget_usd"] for _ in range(4)] == [
+            0.05,
+            0.02,
+            0.01,
+            0.01,
+        ]
         assert "no money left" in session.refused("work.submit", prompt="x", verify="true")["message"]
 
 
@@ -450,7 +451,7 @@ def test_a_task_after_another_starts_from_its_result_also_after_a_restart(tmp_pa
 
 
 def test_a_task_after_a_failed_one_never_starts(session: Session):
-    first = submit(session, "letters()")
+    first = submit(session, ENDLESS)
     second = submit(session, "pass", after=first)
     operate(session.node, "cancel", task=first)
     status = ended(session, second)

@@ -65,8 +65,10 @@ def step(tool: str, **arguments: object) -> str:
 def open_session(fleet: Fleet, agent: str, name: str) -> tuple[Terminal, Path]:
     shop = repository(fleet.nodes[0], name)
     agents = fleet.agents["laptop"]
-    terminal = agents.terminal(agent, shop, *(("--permission-mode", "acceptEdits") if agent == "claude" else ()))
-    for number in range(20):  # An agent takes prompts before its MCP servers have started.
+    if agent == "claude":
+        return agents.terminal(agent, shop, "--permission-mode", "acceptEdits"), shop
+    terminal = agents.terminal(agent, shop)
+    for number in range(20):  # Codex takes prompts before its MCP servers have started.
         terminal.prompt(step("whoami"), f"SAY ready {number}")
         wait_said(terminal, f"ready {number}")
         if re.search(rf"project\W+{name}", json.dumps(agents.models.seen[-4:])):

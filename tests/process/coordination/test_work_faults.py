@@ -19,7 +19,7 @@ from node.coordination.handoffs.service import Handoffs
 from node.tasks.agent.task_gate import has_tools
 from tests.process.constants import with_constants
 from tests.process.coordination import Session, operate
-from tests.process.coordination.test_work import letter, new_session, open_workers, program, said, submit
+from tests.process.coordination.test_work import ENDLESS, letter, new_session, open_workers, program, said, submit
 from tests.process.nodes import Node, repository, until
 from tests.unit.node.coordination.mail.machines import Machine, level
 from tests.unit.node.coordination.mail.machines import session as session_on
@@ -52,7 +52,7 @@ def test_no_way_to_start_work_passes_the_limit_of_the_session(tmp_path: Path):
             session.fault("delegate", "mini", "--agent", "codex", "--detach", "x", code=125)["reason"] == "agent_limit"
         )
         assert [delegate(), delegate()] == ["[0.8]", "[0.4]"]
-        sent = session.call("mail.send", to="supervisor", kind="task.created", text=program("letters()"))
+        sent = session.call("mail.send", to="supervisor", kind="task.created", text=program(ENDLESS))
         job = until(
             "it is a job", lambda: operate(laptop, "mail.show", message=sent["message"])["result"]
         ).removeprefix("job ")

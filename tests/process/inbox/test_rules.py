@@ -5,9 +5,9 @@
 from __future__ import annotations
 
 import json
+import os
 import re
 import shlex
-import subprocess
 from collections.abc import Iterator
 from pathlib import Path
 
@@ -19,7 +19,8 @@ from tests.fakes.agents import needs, open_agents
 from tests.fakes.old_lines import WITH_NODES
 from tests.fakes.webhook import open_webhook
 from tests.features.inbox.test_rules import as_agent, ask, here, lines_of, start_pair, waiting_session
-from tests.process.nodes import Network, Node, open_network, repository, until
+from tests.process import preloaded
+from tests.process.nodes import END_S, Network, Node, open_network, repository, until
 
 
 @pytest.fixture
@@ -106,19 +107,21 @@ def test_a_real_agent_is_told_to_go_on_as_often_as_the_line_says(network: Networ
 
 def check_staying(node: Node, words: list[str], folder: Path, printed: str) -> None:
     """Run a command that prints a text after its translation, and goes on until it is ended."""
-    out = node.user / "out"
-    place = {"env": node.environ, "cwd": folder, "stdin": subprocess.DEVNULL}
+    errors, out = node.user / "errors", bytearray()
 
     def has_printed() -> bool:
-        return printed in out.read_text().partition("\n")[2]
+        out.extend(command.stdout.read() or b"")
+        return printed.encode() in errors.read_bytes().partition(b"\n")[2] + out
 
-    with out.open("w") as file, subprocess.Popen(node.words(*words), **place, stdout=file, stderr=file) as command:
-        try:
-            until(shlex.join(words), lambda: command.poll() is not None or has_printed())
-            assert command.poll() is None, out.read_text()
-        finally:
-            command.terminate()
-    node.network.said.append(out.read_text())
+    with errors.open("wb") as file:
+        command = preloaded.Forked(["--home", str(node.home), *words], node.environ, folder, file)
+    node.network.begun.append(command)
+    os.set_blocking(command.stdout.fileno(), False)
+    until(shlex.join(words), lambda: command.poll() is not None or has_printed())
+    assert command.poll() is None, errors.read_text()
+    command.terminate()
+    command.wait(END_S)
+    node.network.said.append(errors.read_text() + (out + (command.stdout.read() or b"")).decode())
 
 
 @needs("claude", "codex")
