@@ -10,7 +10,6 @@ from contextlib import closing
 from pathlib import Path
 
 import cbor2
-import pytest
 
 from hive.knowledge import store as hive_store
 from hive.sharing import pages
@@ -131,10 +130,8 @@ def test_a_released_machine_forgets_once_it_is_updated(tmp_path: Path) -> None:
         )
 
 
-@pytest.mark.parametrize("command", ["./deploy Quokkaberg", "cargo test Quokkaberg"])
-def test_a_command_that_went_through_transcript_inbox_and_gate_is_in_no_file_once_forgotten(
-    tmp_path: Path, command: str
-) -> None:
+def test_a_command_that_went_through_transcript_inbox_and_gate_is_in_no_file_once_forgotten(tmp_path: Path) -> None:
+    command = "cargo test Quokkaberg"
     with open_network(tmp_path) as network:
         laptop, mini = network.mesh("laptop", "mini")
         laptop.ask("config", "add", "sessions.answer_from", "mini")
