@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import shutil
 from collections.abc import Iterator
 from pathlib import Path
 from typing import Any
@@ -167,3 +168,38 @@ def test_a_pass_is_not_run_again_and_a_flaky_test_is_proposed_for_quarantine(fle
     assert item["kind"] == "proposal"
     assert "in quarantine for 30 days" in fleet.nodes[1].ask("allow", item["id"], "--yes")["note"]
     assert fleet.home.ask("job", "stats", cwd=top)[0]["flaky_tests"] == [{"test": "t.py::test_race", "count": 3}]
+
+
+@pytest.mark.parametrize("kind", KINDS)
+def test_no_prompt_has_another_persons_lesson_or_a_forgotten_one_from_a_backup(tmp_path: Path, kind: str) -> None:
+    with open_job_fleet(tmp_path, **of_kind(kind, 2), settings="hive.distil = false") as fleet:
+        home, other, bens = fleet.home, fleet.nodes[-1], fleet.network.node("bens").up()
+        top = fleet.repository("cart", {"check.sh": CHECK})
+        fleet.network.pair(home, bens, "--for", "ben")
+        theirs = bens.ask("lesson", "add", "Walruses need a review.", "--project", "cart")["lesson"]
+        bens.ask("lesson", "share", "add", theirs, "--with", home.ask("status")["node"]["owner"], "--yes")
+        own = other.ask("lesson", "add", "Pelicans are counted in cents.", "--project", "cart")["lesson"]
+        until(
+            "the home has both",
+            lambda: {one["lesson"] for one in fleet.call("hive.lessons", project="cart")} >= {own, theirs},
+        )
+        home.ask("lesson", "accept", own, "--yes")
+        mend(fleet, top, "taught", "right 1")
+        assert "Pelicans" in first_prompt(fleet, "taught")
+
+        other.end()
+        shutil.copytree(other.home, tmp_path / "backup", ignore=shutil.ignore_patterns("*.sock"))
+        other.up().ask("lesson", "remove", own, "--yes")
+        until("it is gone at home", lambda: own not in str(fleet.call("hive.lessons", project="cart")))
+        other.end()
+        shutil.rmtree(other.home)
+        shutil.copytree(tmp_path / "backup", other.home)
+        other.up()
+        until(
+            "it is gone from the restored machine",
+            lambda: own not in str(fleet.call("hive.lessons", other, project="cart")),
+        )
+        mend(fleet, top, "forgotten", "right 2")
+        assert "Pelicans" not in first_prompt(fleet, "forgotten")
+        assert not fleet.models.heard("Walruses")
+        assert not fleet.prompts("Walruses")

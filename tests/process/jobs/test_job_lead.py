@@ -27,6 +27,8 @@ def module_fleet(tmp_path_factory):
 @pytest.fixture
 def fleet(module_fleet):
     module_fleet.forget()
+    for name in "bc":
+        module_fleet.on(WRITER, f"## Your step: {name}").play(f"WRITE {name}.txt {name}\n{done()}")
     return module_fleet
 
 
@@ -82,9 +84,8 @@ def test_a_gate_outlives_a_crash_and_takes_changes_and_an_edit_from_another_mach
     mini.run("job", "revise", "edit", job, str(mine))
     at_gate(fleet, job, "plan", 3)
     assert not fleet.prompts(WRITER)
-    fleet.on(WRITER).play("HOLD writers")
     mini.run("job", "approve", job)
-    until("both steps are being written", lambda: len(fleet.prompts(WRITER)) == 2, 180)
+    fleet.wait(job, "ready")
     assert fleet.prompts(WRITER, "write b my way")
 
 

@@ -166,12 +166,13 @@ def test_a_shared_limit_that_is_not_reached_holds_no_job(tmp_path: Path) -> None
         assert fleet.wait(job)["state"] == "ready"
 
 
-def test_a_reached_limit_holds_a_job_until_its_item_is_allowed(tmp_path: Path) -> None:
-    with open_job_fleet(tmp_path, settings='rules = ["limit usd=1 per=project then=pause"]') as fleet:
+@pytest.mark.parametrize("per", ["day", "project"])
+def test_a_reached_limit_holds_a_job_until_its_item_is_allowed(tmp_path: Path, per: str) -> None:
+    with open_job_fleet(tmp_path, settings=f'rules = ["limit usd=1 per={per} then=pause"]') as fleet:
         fleet.wait(start(fleet.home, fleet.shop, {"name": "other", "prompt": "COST 1.5", "agent": "claude"}))
         until("the limit is reached", lambda: fleet.home.ask("spend")["total_usd"] >= 1.5)
         job = start(fleet.home, fleet.shop, {"name": "a", "prompt": "SAY done", "agent": "claude"})
-        assert "`limit usd=1 per=project then=pause` is reached" in fleet.wait(job, "held")["reason"]
+        assert f"`limit usd=1 per={per} then=pause` is reached" in fleet.wait(job, "held")["reason"]
         assert "is reached" in fleet.home.fault("job", "resume", job, code=5)["message"]
         fleet.wait(start(fleet.home, fleet.shop, step("free", "true")), "ready")
         [item] = until("the limit asks", lambda: ask(fleet.home, "inbox"))

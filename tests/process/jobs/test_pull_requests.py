@@ -8,8 +8,6 @@ import threading
 
 import pytest
 
-from node.jobs.delivery.forge import verdict_of
-from tests.contract.test_forges import forge_of
 from tests.effort import soak_only
 from tests.fakes.forges import NEEDS_GITEA, open_gitea, open_github, publish, run_git
 from tests.fakes.ref_stores import stored_refs
@@ -183,39 +181,25 @@ def test_red_ci_is_mended_within_its_limit_and_pushed_only_after_a_review_and_a_
     )
 
 
-async def test_only_the_newest_run_of_a_check_counts(tmp_path):
-    with open_github(tmp_path / "forge") as server:
-        server.create("shop")
-        forge, commit = forge_of((server, {"PATH": str(server.folder / "bin")}), "shop"), "a" * 40
-
-        async def after(context, state, **more):
-            server.set_check("shop", commit, context, state, **more)
-            return verdict_of(await forge.checks(commit))
-
-        assert await after("slow", "pending") == "pending"
-        for state in ("failure", "cancelled", "success"):
-            server.set_check("shop", commit, "unit", state)
-        assert await after("slow", "success") == "green"
-        for state, other in (("action_required", {"workflow": 2}), ("stale", {"event": "pull_request"})):
-            assert await after("unit", state, **other) == await after("unit", "success") == "stopped"
-            assert await after("unit", "success", **other) == "green"
-
-
-def test_a_person_is_asked_about_a_check_that_has_stopped(scene):
+def test_only_the_newest_run_of_a_check_counts_and_a_person_is_asked_about_one_that_has_stopped(scene):
     server, name, fleet = scene.server, scene.name, scene.fleet
     if server.kind != "github":
         return  # Only GitHub has check runs.
     one, two = scene.open(ONE + TWO, 2)
 
-    def after(state):
-        server.set_check(name, one["pushed"], "unit", state)
-        seen = scene.look()[0]
-        return seen["ci"], bool(seen["inbox"])
+    def after(context, state, **more):
+        server.set_check(name, one["pushed"], context, state, **more)
+        return scene.look()[0]["ci"], bool(scene.look()[0]["inbox"])
 
-    assert after("action_required") == ("stopped", True)
-    assert after("pending") == ("pending", False)
-    assert after("success") == ("green", False)
-    assert after("cancelled") == ("stopped", True)
+    assert after("slow", "pending") == ("pending", False)
+    for state in ("failure", "cancelled", "success"):
+        server.set_check(name, one["pushed"], "unit", state)
+    assert after("slow", "success") == ("green", False)
+    for state, other in (("action_required", {"workflow": 2}), ("stale", {"event": "pull_request"})):
+        assert after("unit", state, **other) == after("unit", "success") == ("stopped", True)
+        assert after("unit", "success", **other) == ("green", False)
+
+    assert after("unit", "cancelled") == ("stopped", True)
     fleet.on(WRITER, CI).play("WRITE two.txt mended")
     server.set_check(name, two["pushed"], "unit", "failure")
     assert [scene.look()[1]["fix"], scene.look()[1]["fix"], fleet.prompts(WRITER, CI)] == [None, None, []]
