@@ -159,9 +159,9 @@ def test_join_starts_the_node_and_both_sides_see_each_other(machine, other, tmp_
     assert other("join", invite["link"], code=5).out == "", "one use"
 
 
-def test_of_five_starts_at_once_one_lives(machine):
+def test_of_ten_starts_at_once_one_lives(machine):
     """Then SIGKILL, and the next start works."""
-    crowd = [Forked(UP, machine.environ, Path.cwd()) for _ in range(5)]
+    crowd = [Forked(UP, machine.environ, Path.cwd()) for _ in range(10)]
     ends = [(process.communicate(timeout=60), process.returncode) for process in crowd]
     assert [code for _, code in ends].count(0) == 1
     for (_, err), code in ends:
