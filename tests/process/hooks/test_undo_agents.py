@@ -39,11 +39,6 @@ STEPS = {
     "redirect": "DO (cd redirect && git show HEAD:a.txt > a.txt)",
     "write": "READ {top}/write/.env\nWRITE {top}/write/.env KEY=",
 }
-SHARES = {
-    "claude": ("reset", "restore", "clean", "worktree", "find", "redirect", "write"),
-    "codex": ("checkout", "switch", "stash", "rm", "cp", "write"),
-}
-"""A line of the shell is saved alike for both agents. Each has its own tool for writing."""
 
 
 def work_in(node: Node, tree: Path) -> None:
@@ -91,7 +86,7 @@ def install(node: Node, agents: Agents, agent: str) -> None:
 
 
 @pytest.mark.parametrize("agent", [pytest.param(agent, marks=needs(agent)) for agent in UNASKED])
-def test_undo_brings_back_what_the_calls_destroyed_while_the_node_was_down(tmp_path: Path, agent: str):
+def test_undo_brings_back_what_twelve_calls_destroyed_while_the_node_was_down(tmp_path: Path, agent: str):
     with open_network(tmp_path) as network, open_agents(node := network.node("laptop")) as agents:
         seed, top = repository(node, "seed"), repository(node, "work")
         (seed / ".gitignore").write_text(".env\n")
@@ -99,29 +94,25 @@ def test_undo_brings_back_what_the_calls_destroyed_while_the_node_was_down(tmp_p
         (seed / "current").symlink_to("a.txt")
         git(node, seed, "add", "-A")
         git(node, seed, "commit", "-qm", "two")
-        trees = {name: Path(shutil.copytree(seed, top / name, symlinks=True)) for name in SHARES[agent]}
-        if "worktree" in trees:
-            git(node, trees["worktree"], "worktree", "add", "-q", "../linked")
-            trees["worktree"] = top / "linked"
+        trees = {name: Path(shutil.copytree(seed, top / name, symlinks=True)) for name in STEPS}
+        git(node, trees["worktree"], "worktree", "add", "-q", "../linked")
+        trees["worktree"] = top / "linked"
         for tree in trees.values():
             work_in(node, tree)
-        if "stash" in trees:
-            git(node, trees["stash"], "stash", "-qu")
+        git(node, trees["stash"], "stash", "-qu")
         before = {name: state(node, tree) for name, tree in trees.items()}
         node.home.mkdir(0o700, parents=True, exist_ok=True)
         node.run("config", "set", "danger", "ask")
         install(node, agents, agent)
 
-        ran = agents.headless(
-            agent, top, "".join(f"{STEPS[name]}\n" for name in trees).format(top=top), *UNASKED[agent]
-        )
+        ran = agents.headless(agent, top, "\n".join(STEPS.values()).format(top=top) + "\n", *UNASKED[agent])
 
         assert ran.out == "done\n", ran
         assert [name for name, tree in trees.items() if state(node, tree) == before[name]] == [], (
             "each call has destroyed something"
         )
         copies = node.ask("undo")
-        assert len(copies) == len(trees), copies
+        assert len(copies) == len(STEPS), copies
         for copy in copies:
             assert agents.models.heard(f"hivemesh undo {copy['id']} --destroyed")
             node.run("undo", copy["id"], "--destroyed")

@@ -74,7 +74,7 @@ class Site:
     def cut_short(self, project: str) -> list[str | None]:
         return [
             row.get("cut_short")
-            for row in verb(self.laptop, "fleet", all=True, without_git=True)
+            for row in verb(self.laptop, "fleet", all=True)
             if row["project"] == project and row["session"]
         ]
 
@@ -353,18 +353,16 @@ def test_a_plan_of_codex_outlasts_a_restart_and_keeps_its_approvals(site: Site, 
     run.window.close()
 
 
-@pytest.mark.parametrize(("choice", "is_revised"), [("1", True), ("2", False)])
-def test_an_approved_plan_runs_once_whatever_its_open_dialog_gets(site: Site, choice: str, is_revised: bool) -> None:
+@pytest.mark.parametrize("choice", ["1", "2"])
+def test_an_approved_plan_runs_once_whatever_its_open_dialog_gets(site: Site, choice: str) -> None:
     folder, models = repository(site.laptop, f"once{choice}"), site.agents.models
     run = Run(site, folder, site.agents.terminal("codex", folder))
     models.scripts["Implement the plan."] = models.scripts["Read the approved plan"] = "DO echo ran >>log\nSAY made"
     models.scripts["Make it shorter."] = f"SAY PLAN Make it short {choice}"
     run.window.enter_plan_mode()
     run.window.prompt("SAY PLAN Make it")
-    item = run.item()
-    if is_revised:
-        site.laptop.run("deny", item["id"], "--reason", "Make it shorter.")
-        [item] = run.window.until("it asks anew", lambda: [one for one in run.items() if "short" in one["command"]])
+    site.laptop.run("deny", run.item()["id"], "--reason", "Make it shorter.")
+    [item] = run.window.until("it asks anew", lambda: [one for one in run.items() if "short" in one["command"]])
     site.laptop.run("allow", item["id"])
     run.window.until("the work is done", lambda: site.is_called_done(folder.name))
     run.window.wait_said("made")  # Until its window has shown the turn's end, Codex refuses the choice itself.

@@ -240,8 +240,8 @@ def test_an_export_hides_no_instructions_and_is_told_once(alone: tuple[Node, Age
     assert not (shop / "CLAUDE.md").exists()
 
 
-def test_no_lesson_crosses_to_another_person_unshared(alone: tuple[Node, Agents]) -> None:
-    tower, agents = alone
+def test_no_lesson_crosses_to_another_person_unshared(machines: Machines) -> None:
+    _, tower, agents = machines
     bens = tower.network.node("bens").up()
     tower.network.pair(tower, bens, "--for", "ben")
     verb(tower, "hive.teach", text="Pelicans are counted in cents.", project="shop")

@@ -10,6 +10,7 @@ from contextlib import closing
 from pathlib import Path
 
 import cbor2
+import pytest
 
 from hive.knowledge import store as hive_store
 from hive.sharing import pages
@@ -130,8 +131,10 @@ def test_a_released_machine_forgets_once_it_is_updated(tmp_path: Path) -> None:
         )
 
 
-def test_a_command_that_went_through_transcript_inbox_and_gate_is_in_no_file_once_forgotten(tmp_path: Path) -> None:
-    command = "cargo test Quokkaberg"
+@pytest.mark.parametrize("command", ["./deploy Quokkaberg", "cargo test Quokkaberg"])
+def test_a_command_that_went_through_transcript_inbox_and_gate_is_in_no_file_once_forgotten(
+    tmp_path: Path, command: str
+) -> None:
     with open_network(tmp_path) as network:
         laptop, mini = network.mesh("laptop", "mini")
         laptop.ask("config", "add", "sessions.answer_from", "mini")

@@ -41,11 +41,11 @@ def test_many_automatic_yeses_change_no_confidence(nodes: list[Node]) -> None:
         "tool": "Bash",
         "tool_input": {"command": "make lint"},
     }
-    for number in range(19):
+    for number in range(99):
         report = call | {"call_id": str(number), "decision": {"verdict": "none", "project": "many", "tool": "Bash"}}
         assert client.ask(report | {"name": "PermissionRequest"}, taken_s=NEAR_S, wait_s=NEAR_S)["verdict"] == "allow"
         client.tell(report | {"name": "PostToolUse"})
-    write_yeses(session, "make lint", 20, "hook")
+    write_yeses(session, "make lint", 100, "hook")
     assert belief() == before
 
 
@@ -65,9 +65,10 @@ def test_modes_and_lines_outlive_a_kill_and_leave_the_rules_alone(nodes: list[No
     verb(tower, "gate.mode", mode="advise")
 
 
-def test_from_ten_answers_in_the_inbox_to_a_correction(nodes: list[Node]) -> None:
-    session = Session(laptop := nodes[0], repository(laptop, project := "answered"))
-    for end in ("PostToolUseFailure", "Stop") * 5:
+@pytest.mark.parametrize("end", ["PostToolUseFailure", "Stop"])
+def test_from_ten_answers_in_the_inbox_to_a_correction(nodes: list[Node], end: str) -> None:
+    session = Session(laptop := nodes[0], repository(laptop, project := end.lower()))
+    for _ in range(10):
         assert not proposals(laptop, project)
         reply(session.hook("PreToolUse", command="make lint"))
         by_hand(session, "make lint")

@@ -64,7 +64,8 @@ def test_the_inbox_mentions_an_insight_after_ten_decisions_until_it_is_shown(tmp
             assert ("new insight" in here(node, "rule mode").err) == is_mentioned
 
 
-def test_a_lesson_that_is_forgotten_on_another_machine_leaves_the_journal(tmp_path):
+@pytest.mark.parametrize("is_away", [False, True])
+def test_a_lesson_that_is_forgotten_on_another_machine_leaves_the_journal(tmp_path, is_away):
     with open_network(tmp_path) as network:
         mini, laptop = network.mesh("mini", "laptop")
         session = Session(laptop, repository(laptop))
@@ -72,9 +73,11 @@ def test_a_lesson_that_is_forgotten_on_another_machine_leaves_the_journal(tmp_pa
         answer(laptop, session.item(laptop), "deny")
         reply(hook)
         (lesson,) = until("mini has it", lambda: ask(mini, "lesson list --category permission"))
-        laptop.end()
+        if is_away:
+            laptop.end()
         here(mini, f"lesson remove {lesson['lesson']}")
-        laptop.up()
+        if is_away:
+            laptop.up()
         until("its row has no text", lambda: [row["forgotten"] for row in ask(laptop, "rule log")] == [True])
         until("no file has it", lambda: b"zebra" not in laptop.bytes_at_rest() + mini.bytes_at_rest())
 

@@ -24,15 +24,19 @@ MODELS = {
 REPLY_TOKENS = 1_100
 
 
+def installed(machines: list[Machine]) -> list[Machine]:
+    for one in machines:
+        one.node.run("init", "--yes", "--runs", "mine")
+        one.agents.trust_hooks()
+    return machines
+
+
 @pytest.fixture(scope="module")
 def pair(tmp_path_factory: pytest.TempPathFactory) -> Iterator[list[Machine]]:
     with open_machines(tmp_path_factory.mktemp("budgets"), "laptop", "mini") as machines:
         for key, value in (("tasks.sandbox", "auto"), ("terminals.allow", "mine")):
             ask(machines[1].node, "config.set", key=key, value=value)
-        for one in machines:
-            one.node.run("init", "--yes", "--runs", "mine")
-            one.agents.trust_hooks()
-        yield machines
+        yield installed(machines)
 
 
 def touches(count: int) -> str:
@@ -53,12 +57,11 @@ def owned(machine: Machine, agent: str, name: str) -> str:
 @pytest.mark.parametrize(("agent", "reply_usd"), [("claude", 0.0045), ("codex", 0.00225)])
 def test_the_next_call_after_the_limit_does_not_run(pair: list[Machine], agent: str, reply_usd: float):
     laptop, top = pair[0], repository(pair[0].node, f"check-{agent}")
-    affordable = int(0.01 / reply_usd)
-    with rules(laptop.node, "limit usd=0.01 per=session then=stop"):
-        said = laptop.agents.headless(agent, top, touches(affordable + 3), *MODELS[agent]).err
-        assert "is reached: $0.01 of $0.01 used in this session" in said
+    with rules(laptop.node, "limit usd=0.05 per=session then=stop"):
+        said = laptop.agents.headless(agent, top, touches(26), *MODELS[agent]).err
+        assert "is reached: $0.05 of $0.05 used in this session" in said
         # The reply that crosses the limit may reach the transcript only after its own call.
-        assert ran(top) - affordable in (0, 1)
+        assert ran(top) - int(0.05 / reply_usd) in (0, 1)
         assert agent == "codex" or not laptop.agents.models.heard("is reached"), "the turn has ended"
         assert agent == "claude" or laptop.agents.models.heard("end your turn")
 
@@ -77,7 +80,7 @@ def test_a_headless_run_at_a_limit_says_why_and_costs_nothing(pair: list[Machine
         assert not laptop.agents.models.heard("SAY unpaid")
 
 
-def test_say_continues_a_session_whose_turn_a_limit_has_ended_and_another_limit_ends_its_terminal(pair: list[Machine]):
+def test_say_continues_a_session_whose_turn_a_limit_has_ended(pair: list[Machine]):
     laptop = pair[0]
     terminal = owned(laptop, "claude", "continued")
     with rules(laptop.node, f"limit tokens={3 * REPLY_TOKENS} per=session project=continued then=pause"):
@@ -90,7 +93,52 @@ def test_say_continues_a_session_whose_turn_a_limit_has_ended_and_another_limit_
         answer(laptop.node, until("the inbox has it", lambda: items(laptop.node, "reached its limit"))[0], "allow")
         laptop.node.run("say", "continued", "SAY on")
         laptop.wait_said(terminal, "on")
-    with rules(laptop.node, "limit tokens=1k per=session then=end project=continued"):
+    ask(laptop.node, "terminal.kill", terminal=terminal)
+
+
+def test_a_day_limit_on_two_machines_and_a_cut_link(tmp_path: Path):
+    with open_machines(tmp_path, "laptop", "mini") as machines:
+        laptop, mini = installed(machines)
+        tops = [repository(one.node) for one in machines]
+        for one in machines:
+            one.node.run("rule", "add", f"limit tokens={8 * REPLY_TOKENS} per=day then=stop")
+        steps = "\n".join(f"HOLD step-{number}\nDO touch ran-{number}" for number in range(8))
+        terminals = [
+            one.agents.terminal("claude", top, *MODELS["claude"]) for one, top in zip(machines, tops, strict=True)
+        ]
+        for terminal in terminals:
+            terminal.prompt(steps)
+
+        def used() -> list[int]:
+            return [ask(one.node, "spend")["limits"][0]["used_pct"] for one in machines]
+
+        for number in range(8):
+            going = [
+                (one, top, terminal)
+                for one, top, terminal in zip(machines, tops, terminals, strict=True)
+                if "is reached" not in terminal.screen()
+            ]
+            for one, _, _ in going:
+                one.agents.models.release(f"step-{number}")
+            for _, top, terminal in going:
+                terminal.until(
+                    "the call has run or is stopped",
+                    lambda top=top, terminal=terminal, number=number: (
+                        ran(top) > number or "is reached" in terminal.screen()
+                    ),
+                )
+            until("both have heard", lambda: len(set(used())) == 1)
+        assert 0 < sum(map(ran, tops)) <= 8 + 2
+        assert min(used()) >= 100
+        mini.node.end()
+        until("it says who is unheard", lambda: ask(laptop.node, "spend")["limits"][0]["unheard"] == ["mini"])
+
+
+def test_kill_on_budget_ends_an_agent_in_its_own_terminal(pair: list[Machine]):
+    laptop, agent = pair[0], "claude"
+    terminal = owned(laptop, agent, f"killed-{agent}")
+    with rules(laptop.node, f"limit tokens=1k per=session then=end project=killed-{agent}"):
+        laptop.prompt(terminal, f"SAY costly {agent}")
         until("it is ended", lambda: row_of(laptop.node, terminal)["terminal_state"] == "cancelled")
 
 

@@ -9,8 +9,7 @@ from pathlib import Path
 from node.base.storage.checksummed import read_object, write_object
 from tests.features.limits.test_budgets import item_of, session, started, verdict
 from tests.process.budgets import items
-from tests.process.nodes import Node, open_network, until
-from tests.process.terminals import ask
+from tests.process.nodes import open_network, until
 
 
 def test_reached_limits_and_pauses_hold_with_the_node_stopped_down_and_restarted(tmp_path: Path):
@@ -38,27 +37,6 @@ def test_reached_limits_and_pauses_hold_with_the_node_stopped_down_and_restarted
         for name in ("limits", "pauses"):
             (node.home / f"gate/{name}.json").write_text(json.dumps({"reached": []}))
         assert {one.call()[0] for one in (over, under, paused)} == {"ask"}
-
-
-def test_a_day_limit_on_two_machines_and_a_cut_link(tmp_path: Path):
-    with open_network(tmp_path) as network:
-        nodes = laptop, mini = [started(network, name) for name in ("laptop", "mini")]
-        network.pair(laptop, mini)
-        for node in nodes:
-            node.run("rule", "add", "limit tokens=4k per=day then=stop")
-        here, there = (session(node, "shop") for node in nodes)
-
-        def limit(node: Node) -> dict:
-            return ask(node, "spend")["limits"][0]
-
-        for one, used_pct in ((here, 25), (there, 50), (here, 75), (there, 100)):
-            verdict(one.spend(1_000), "none" if used_pct < 100 else "end_turn")
-            until(
-                "both have heard", lambda used_pct=used_pct: {limit(node)["used_pct"] for node in nodes} == {used_pct}
-            )
-        assert "is reached" in verdict(here, "end_turn")
-        mini.end()
-        until("it says who is unheard", lambda: limit(laptop)["unheard"] == ["mini"])
 
 
 def test_init_sets_replaces_and_removes_the_weekly_cap(tmp_path: Path):

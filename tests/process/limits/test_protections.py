@@ -240,22 +240,24 @@ def test_an_agent_that_is_the_command_of_a_task_escapes_and_is_named(site: Site)
 
 
 @needs("claude")
-def test_a_line_from_elsewhere_reaches_a_real_agent_that_runs_for_the_node(tmp_path: Path):
-    """The other ways have real agents in ``test_stop_stops.py`` and ``test_budget_agents.py``."""
-    ways = ("sandboxed", "as_me", "job", "auto")
+def test_a_line_from_elsewhere_reaches_a_real_agent_that_runs_in_each_way(tmp_path: Path):
     with open_machines(tmp_path, "laptop", "mini") as machines, ExitStack() as ending:
         site, agents = prepared(machines, ending), machines[1].agents
         agents._trust_folder("claude", site.there)
         variables = "".join(f"export {name}='{value}'\n" for name, value in agents.environ.items())
         (site.mini.user / ".profile").write_text(variables)
-        for way in ways:
-            WAYS[way](site, f"Work.\nHOLD {way}\nDO touch ran-{way}\nHOLD after-{way}\nSAY over")
+        for way, start in WAYS.items():
+            prompt = f"Work.\nHOLD {way}\nDO touch ran-{way}\nHOLD after-{way}\nSAY over"
+            if way == "by_hand":
+                agents.terminal("claude", site.there).prompt(prompt)
+            else:
+                start(site, prompt)
             until(f"{way} runs", lambda way=way: way in agents.models.holding, 90)
-        lines = [f'deny command="touch ran-{way}" say="Not for {way}."' for way in ways]
+        lines = [f'deny command="touch ran-{way}" say="Not for {way}."' for way in WAYS]
         until(
             "it binds", lambda: "applies to laptop, mini" in site.laptop.run("rule", "add", "--everywhere", *lines).err
         )
-        for way in ways:
+        for way in WAYS:
             agents.models.release(way)
             until(f"{way} is denied", lambda way=way: agents.models.heard(f"Not for {way}."))
         assert not [*site.there.glob("ran-*"), *site.mini.home.glob("tasks/*/tree/ran-*")]

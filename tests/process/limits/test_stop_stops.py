@@ -222,7 +222,7 @@ def _check_offer_to_end(run: Run) -> None:
     until("the offer is gone", lambda: not run.offers())
 
 
-def test_after_a_restart_of_the_node_a_goal_of_codex_can_be_resumed_and_a_paused_turn_is_ended(site: Site):
+def test_the_goal_of_codex_goes_on_when_its_pause_ends_even_after_a_restart_of_the_node(site: Site):
     with site.open_run("codex-goal", "resumed") as run:
         run.stop("pause")
         run.window.wait("Goal paused")
@@ -235,15 +235,8 @@ def test_after_a_restart_of_the_node_a_goal_of_codex_can_be_resumed_and_a_paused
         assert run.requests() == before
         site.mini.run("session", "resume", session)
         run.window.until("the goal goes on", lambda: run.requests() > before)
-
-        run.stop("now")
+        run.stop("pause")
         run.window.wait("Goal paused")
-        run.wait_row("it stands still", lambda row: row["status"] == "your_turn" and not row.get("stopping"))
-        site.mini.end()
-        run.window.prompt("HOLD while-the-node-is-down")
-        run.window.wait("esc to interrupt")
-        site.mini.up()
-        run.window.wait_gone("esc to interrupt")
 
 
 def test_the_goal_of_codex_waits_for_a_yes_when_a_limit_merely_ends(site: Site):
@@ -262,6 +255,17 @@ def test_the_goal_of_codex_waits_for_a_yes_when_a_limit_merely_ends(site: Site):
         run.window.wait_gone("Goal paused")
         run.stop("pause")
         run.window.wait("Goal paused")
+
+
+def test_a_node_that_starts_ends_the_turn_of_a_paused_codex(site: Site):
+    with site.open_run("codex-goal", "restarted") as run:
+        run.stop("now")
+        run.wait_row("it stands still", lambda row: row["status"] == "your_turn" and not row.get("stopping"))
+        site.mini.end()
+        run.window.prompt("HOLD while-the-node-is-down")
+        run.window.wait("esc to interrupt")
+        site.mini.up()
+        run.window.wait_gone("esc to interrupt")
 
 
 def test_now_ends_the_command_of_an_earlier_turn_of_a_goal(site: Site):
