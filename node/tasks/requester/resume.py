@@ -84,9 +84,11 @@ def newest_task(context: TaskContext, task: Task) -> Task:
 
     Tasks that ended without a conversation are skipped, for example those that never started.
     """
+    if task.spec.agent is None:
+        return task
     seen, newest = {task.key.task}, task
-    for later in reversed(context.store.recent(task.created_ms)):
-        if later.key.side != REQUESTED or later.spec.agent is None or later.spec.agent.continues not in seen:
+    for later in context.store.of_agent(task.spec.agent.agent, task.created_ms):
+        if later.spec.agent is None or later.spec.agent.continues not in seen:
             continue
         seen.add(later.key.task)
         if not later.final or (later.agent is not None and later.agent.session):

@@ -596,11 +596,17 @@ class TaskStore:
         found = self._select("WHERE instr(spec, ?)", project.encode())
         return [task for task in found if task.spec.project == project]
 
+    def of_agent(self, agent: str, since_ms: int) -> list[Task]:
+        """Read an agent's requested tasks that are unfinished or were created since a time, oldest first."""
+        clauses = "WHERE side = ? AND (created_ms >= ? OR final = 0) AND instr(spec, ?) ORDER BY created_ms, task DESC"
+        found = self._select(clauses, REQUESTED, since_ms, agent.encode())
+        return [task for task in found if task.spec.agent and task.spec.agent.agent == agent]
+
     def with_kept_result(self) -> list[Task]:
         """Read the tasks with changes that may be kept, oldest first."""
         query = (
             "SELECT side, requester, task, attempt, result FROM task WHERE side = ? AND result <> x''"
-            " AND (answers <> x'' OR agent <> x'') ORDER BY created_ms"
+            " AND agent_depth = 0 AND (answers <> x'' OR agent <> x'') ORDER BY created_ms"
         )
         keys = [
             Key(*key)

@@ -74,6 +74,18 @@ async def test_an_agents_result_waits_in_the_list_until_a_day_after_the_person_h
         assert desk.stored(waiting) is not None
 
 
+async def test_a_failed_turn_stays_for_its_follow_up_however_many_tasks_come_later(tmp_path, monkeypatch):
+    monkeypatch.setattr("node.tasks.state.store.LISTED_MAX", 2)
+    async with open_desk(tmp_path) as desk:
+        first = await add_old(desk, "failed", spec={"agent": AgentSpec("claude", "go")}, result=CHANGED, created_ms=1)
+        more = AgentSpec("claude", "more", continues=first.key.task)
+        await desk.add(spec={"agent": more}, agent=AgentReport(session="s"), result=CHANGED, created_ms=2)
+        for _ in range(2):
+            await desk.add()
+        await sweep_old(desk.context)
+        assert desk.stored(first) is not None
+
+
 async def test_uncollected_work_and_unapplied_artifacts_are_saved_before_their_task_goes(tmp_path):
     async with open_desk(tmp_path) as desk:
         uncollected = await add_old(desk, "lost", side=WORKED, reason="restored")
