@@ -4,6 +4,7 @@ docs/reference/json.md is made from these types, and tests/features/cli/test_rep
 them. A field whose name and type say all has no sentence.
 """
 
+from functools import cache
 from itertools import count
 from typing import Annotated, Any, NotRequired, TypedDict
 
@@ -13,6 +14,7 @@ from node.base.replies.session import HealthFinding, Session
 _numbers = count()
 
 
+@cache  # From Python 3.14 on, each subclass evaluates the annotations of its base again.
 def shape(**fields: Any) -> Any:
     """Declare an object that needs no name."""
     return TypedDict(f"Shape{next(_numbers)}", fields)
