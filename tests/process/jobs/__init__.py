@@ -400,6 +400,8 @@ def open_job_fleet(
                 node.facts = node.first_line()
             for node in machines[1:]:
                 network.pair(machines[0], node)
+            # A home that restarts gets a new port, so it must have heard the others' addresses by then.
+            until("the home knows all addresses", lambda: all(peer["addresses"] for peer in machines[0].peers()))
             yield Fleet(network, machines, models, repository(machines[0]))
         finally:
             network.close()
