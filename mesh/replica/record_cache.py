@@ -38,7 +38,7 @@ class RecordCache:
         unsaved_version_max: Bound of the versions that this machine may have sent without saving, before this start.
     """
 
-    def __init__(self, database: Database, read_clock: Callable[[], Now]) -> None:
+    def __init__(self, database: Database, me: NodeId, read_clock: Callable[[], Now]) -> None:
         self._database = database
         self._read_clock = read_clock
         self.gists: dict[int, Callable[[Record], object]] = {PRESENCE: _presence_gist, SESSION: lambda _: None}
@@ -49,7 +49,8 @@ class RecordCache:
                     store.put_record(self.memory, record, received_ms)
         self._reserved = NO_RESERVATION
         self.unsaved_version_max = 0
-        if reserved := decode_or_none(Reservation, store.fact(database.reader, _RESERVATION_FACT), bytes_max=64):
+        reserved = decode_or_none(Reservation, store.fact(database.reader, _RESERVATION_FACT), bytes_max=64)
+        if reserved and reserved.author in (me, b""):
             self.unsaved_version_max = reserved.greatest_version(read_clock())
 
     def reader(self, category: Category) -> Connection:
@@ -64,7 +65,7 @@ class RecordCache:
             if not self._is_repeat(record):
                 changes.append(record)
             elif are_own and not self._reserved.covers(record.version, now):
-                await self._store_reservation(reserve(record.version, now))
+                await self._store_reservation(reserve(record.author, record.version, now))
         if changes:
             changes = await self._database.write(store.put_records, changes, now.wall_ms)
         lasting = [record for record in changes if rule_of(record.kind).category not in CACHED]

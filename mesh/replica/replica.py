@@ -113,7 +113,7 @@ class Replica:
         self._read_clock = read_clock
         self._linked = linked
         self._genesis = decode_untrusted(Genesis, identity.genesis, bytes_max=200)
-        self.cache = RecordCache(database, read_clock)
+        self.cache = RecordCache(database, identity.node_id, read_clock)
         cached = dict.fromkeys(CACHED, self.cache.memory)
         self.categories = CategoryIndexes(database.reader, lambda: read_clock().wall_ms, cached)
         self.newest = max(store.newest_version(database.reader, identity.node_id), self.cache.unsaved_version_max)

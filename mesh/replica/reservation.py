@@ -9,7 +9,7 @@ from dataclasses import dataclass
 from typing import Annotated
 
 from mesh.base.clock import VERSION_MAX, Now, version_ms
-from mesh.base.codec import Range
+from mesh.base.codec import Range, Size, added_later
 
 RESERVED_MS = 200_000
 """Time that one write reserves. After a power cut, versions may be this far ahead of the clock."""
@@ -24,11 +24,13 @@ class Reservation:
 
     Attributes:
         steady_ms: The steady clock at ``first_ms``.
+        author: The machine's id at that time; empty if it was not stored. A new key does not inherit a wrong clock.
     """
 
     first_ms: _Time
     steady_ms: _Time
     until_ms: _Time
+    author: Annotated[bytes, Size(0, 16)] = added_later(b"")
 
     def covers(self, version: int, now: Now) -> bool:
         """Return whether a version may be used without storing it."""
@@ -48,7 +50,7 @@ class Reservation:
 NO_RESERVATION = Reservation(0, 0, 0)
 
 
-def reserve(version: int, now: Now) -> Reservation:
+def reserve(author: bytes, version: int, now: Now) -> Reservation:
     """Make a reservation from a version on. It ends by the clock, so that repeated power cuts add up no lead."""
     first_ms = version_ms(version)
-    return Reservation(first_ms, int(now.steady_s * 1000), max(first_ms + 1, now.wall_ms + RESERVED_MS))
+    return Reservation(first_ms, int(now.steady_s * 1000), max(first_ms + 1, now.wall_ms + RESERVED_MS), author)

@@ -277,6 +277,8 @@ async def test_a_clock_that_was_in_another_century_is_left_behind_with_the_old_k
             other.replica.raise_newest((clock().wall_ms + 75 * 365 * DAY_MS) << 16)
             await other.replica.publish(LESSON, b"far", other.sealer.seal(b"held"))
             assert other.replica.clock_ahead_ms > DAY_MS
+            for _ in range(2):  # The repeat is not stored, so it reserves versions of that century.
+                await other.replica.publish(SESSION, b"s", other.sealer.seal(b"session"))
             await rotating(other).take_over(await let_in(one, other))
             await until(lambda: other.id in one.replica.members_now.retired)
         async with open_machine(tmp_path / "other") as other:
