@@ -26,6 +26,18 @@ _WAIT = f"""new Promise(done => {{
   const end = Date.now() + 2000, look = () => {{ const found = {_FIND}; Boolean(found) === arguments[2] || Date.now() > end ? done(found) : setTimeout(look, 40); }};
   look();
 }})"""  # noqa: E501
+# The page ignores a yes whose button has just moved, and a banner can move it between our look and our click.
+_WATCH_GUARD = """Boolean(arguments[0].dataset.guard) && import('/page/guard.js').then(({isArmed}) => {
+  const name = arguments[0].dataset.guard;
+  window.wasIgnored = true;
+  const watch = event => {
+    window.wasIgnored = event.target.closest('[data-guard]')?.dataset.guard !== name || !isArmed(name);
+    if (window.wasIgnored) event.stopPropagation();
+  };
+  removeEventListener('click', window.watchGuard, true);
+  addEventListener('click', window.watchGuard = watch, {capture: true, once: true});
+  return true;
+})"""
 _WORDS_AND_KEYS = re.compile("([^\ue000-\ue05d]*)([\ue000-\ue05d]*)")
 _USABLE = ':not(:disabled, [aria-disabled="true"])'
 
@@ -77,8 +89,10 @@ class Page:
         """Click an element as soon as it can be used. ``by_key`` presses Enter, which also hits one that moves."""
 
         def clicked() -> bool:
-            [element] = self.find(f":is({selector}){_USABLE}", text).values()
+            found = self.find(f":is({selector}){_USABLE}", text)
+            [element] = found.values()
             try:
+                is_guarded = self.browser.evaluate(_WATCH_GUARD, found)
                 if by_key:
                     self.browser.call(f"/element/{element}/value", text="\n")
                 else:
@@ -87,9 +101,18 @@ class Page:
                 if "stale element" not in str(error):
                     raise
                 return False  # The page has drawn it anew since it was found.
-            return True
+            return not is_guarded or self._has_dialog() or not self.browser.evaluate("window.wasIgnored")
 
         until(f"{selector} {text!r} is clicked", clicked)
+
+    def _has_dialog(self) -> bool:
+        try:
+            self.browser.call("/alert/text", "GET")
+        except AssertionError as error:
+            if "no such alert" not in str(error):
+                raise
+            return False
+        return True
 
     def type(self, selector: str, text: str) -> None:
         """Click a field and enter a text. Words come at once, as from a phone's keyboard: each key costs a redraw."""
