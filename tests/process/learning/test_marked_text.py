@@ -190,6 +190,7 @@ def check_providers(laptop: Node, mini: Node, agents: Agents, folders: dict[str,
 
         agents.models.seen.clear()
         git(laptop, laptop.user / "shallow/public/api", "remote", "set-url", "origin", "https://example.com/public/api")
+        agents.models.scripts["Say hi."] = "HOLD job"  # A job that has finished cannot be cancelled.
         (plan := laptop.user / "plan.toml").write_text('[[task]]\nname = "one"\nagent = "claude"\nprompt = "Say hi."\n')
         job = laptop.ask(
             "job", "start", "--file", str(plan), "--on", "mini", "--detach", cwd=laptop.user / "shallow/public/api"

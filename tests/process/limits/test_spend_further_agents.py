@@ -33,7 +33,8 @@ def test_a_session_has_its_status_and_cost_takes_a_message_and_stops_at_its_limi
         window.until("it has made a call", (shop / "first").exists)
         reaches(status="working")
         agents.models.release("first")
-        row = reaches(status="your_turn", last_words="all tidy")
+        # The transcript can show the turn's end before its hook has run, which would still take the message.
+        row = reaches(status="your_turn", last_words="all tidy", status_source="hook")
         node.run("say", row["session"], "More.\nSAY got it")
         if "Idle" not in hook_of(agent).events:
             window.prompt("Go on.", "SAY going on")
