@@ -27,8 +27,14 @@ class _Quota:
     in_status_line = True
 
     def continues_alone(self, tail: bytes) -> bool:
-        notices = _LIMIT_NOTICE.findall(tail)
-        return bool(notices) and b"set to continue automatically" in notices[-1]
+        parts = _LIMIT_NOTICE.split(tail)
+        if len(parts) == 1:
+            return False
+        notice, later = parts[-2:]
+        # The node may not have read the new turn yet, and must not start a second one.
+        if b"Continuing automatically" in notice:
+            return b'"error":"rate_limit"' not in later
+        return b"set to continue automatically" in notice
 
     def reports(self, record: dict[str, Any], at_ms: int | None) -> Iterator[Report]:
         info = mapping(

@@ -42,7 +42,7 @@ class QuotaFormat(Protocol):
     in_status_line: bool
 
     def continues_alone(self, tail: bytes) -> bool:
-        """Tell from the end of a transcript whether its session has set itself to continue at the reset."""
+        """Tell from the end of a transcript whether its session continues by itself at the reset, or has done so."""
 
     def reports(self, record: dict[str, Any], at_ms: int | None) -> Iterable[Report]:
         """List the reports in a line of output or of a transcript that contains ``"rate_limit``."""
