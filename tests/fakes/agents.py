@@ -24,6 +24,7 @@ from typing import Any
 
 import pytest
 
+from node.sessions.transcripts.transcript_state import WAITED_MS_MIN
 from tests.fakes.models import Models, models
 from tests.fakes.offline import call_inside, open_offline
 from tests.fakes.recipes import RECIPES
@@ -123,6 +124,7 @@ class Terminal:
         Pass ``taken`` if another dialog follows at once: the screen may never be seen without a dialog.
         """
         self.wait_dialog()
+        time.sleep(WAITED_MS_MIN / 1000)  # A quicker answer is not taken for a person's.
         self._press(key, taken or (lambda: DIALOG[self.agent] not in self.screen()))
 
     def draft(self) -> str:

@@ -2,13 +2,11 @@
 
 from __future__ import annotations
 
-import time
 from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
 
-from node.sessions.transcripts.transcript_state import WAITED_MS_MIN
 from tests.fakes.agents import Agents, Terminal, needs, open_agents
 from tests.features.learning.test_gate import write_yeses
 from tests.process.nodes import Node, open_network, repository, until
@@ -40,8 +38,6 @@ def project(node: Node, name: str) -> Path:
 def lint(terminal: Terminal, words: str, *, asks: bool) -> None:
     terminal.prompt("ESCALATE make lint", f"SAY {words}")
     if asks:
-        terminal.wait_dialog()
-        time.sleep(WAITED_MS_MIN / 1000)  # A quicker yes to Codex is not taken for a person's.
         terminal.answer()
     terminal.wait_said(words)
 

@@ -8,7 +8,6 @@ from pathlib import Path
 
 import pytest
 
-from node.sessions.transcripts.transcript_state import WAITED_MS_MIN
 from tests.fakes.agents import needs, open_agents
 from tests.fakes.transcripts import Claude, Codex
 from tests.process.nodes import Network, Node, open_network, repository, until
@@ -63,8 +62,6 @@ def test_each_answer_to_a_real_agent_counts_once(nodes: Network, agent: str) -> 
                     key,
                 )
             elif key:
-                terminal.wait_dialog()
-                time.sleep(WAITED_MS_MIN / 1000)  # A quicker answer is not taken for a person's.
                 terminal.answer(key)
             begun_s = time.monotonic()
             if key != "Escape":
@@ -99,8 +96,6 @@ def test_patches_of_a_real_codex_count_and_the_answers_of_rules_never(nodes: Net
         (shop / "src").mkdir(exist_ok=True)
         for step, key in (("WRITE src/a.py one", "Enter"), ("WRITE docs/b.md two", "Escape")):
             terminal.prompt(step, "SAY written")
-            terminal.wait_dialog()
-            time.sleep(WAITED_MS_MIN / 1000)  # A quicker answer is not taken for a person's.
             terminal.answer(key)
             terminal.wait_said("written")
         terminal.prompt("SAY over")
