@@ -32,7 +32,7 @@ class _Quota:
             return False
         notice, later = parts[-2:]
         # The node may not have read the new turn yet, and must not start a second one.
-        if b"Continuing automatically" in notice:
+        if notice.endswith((b"Continuing automatically", b"continuing now")):
             return b'"error":"rate_limit"' not in later
         return b"set to continue automatically" in notice
 

@@ -14,6 +14,7 @@ def notice(text: str) -> dict[str, object]:
 REFUSED = {"type": "assistant", "error": "rate_limit", "isApiErrorMessage": True}
 WAITS = notice("Usage limit reached \u00b7 set to continue automatically at 6:17pm")
 CONTINUES = notice("Usage limit reset \u00b7 Continuing automatically")
+AVAILABLE = notice("Usage limit available again \u00b7 continuing now")
 CANCELLED = notice("Automatic continue cancelled. Your session will wait for you instead")
 
 
@@ -25,6 +26,7 @@ CANCELLED = notice("Automatic continue cancelled. Your session will wait for you
         pytest.param([REFUSED, WAITS, REFUSED], True, id="a further prompt while it waits"),
         pytest.param([REFUSED, WAITS, CANCELLED], False, id="cancelled"),
         pytest.param([REFUSED, WAITS, CONTINUES], True, id="has just continued"),
+        pytest.param([REFUSED, WAITS, AVAILABLE], True, id="has continued in other words"),
         pytest.param([REFUSED, WAITS, CONTINUES, REFUSED], False, id="the next limit"),
     ],
 )
