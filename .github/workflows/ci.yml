@@ -31,6 +31,7 @@ jobs:
       - uses: actions/checkout@v5
         with:
           persist-credentials: false
+          fetch-depth: 0 # The released versions are built from their commits.
       - uses: mamba-org/setup-micromamba@v2
         with:
           init-shell: none

@@ -33,8 +33,9 @@ from tests.bench.bench_usual import tree_s
 from tests.fakes.trees import write
 from tests.lan.lab import missing
 from tests.process.nodes import ROOT
+from tests.released.installation import V0_9_0
+from tests.released.wheels import built
 
-RELEASE = ROOT / "tests/released/60164962/hivemesh-0.9.0-py3-none-any.whl"
 SOURCES = 200
 EDITED = "src/part0/module0.txt"
 FIRST_ROUNDS, ROUNDS = 2, 5
@@ -257,7 +258,7 @@ def main() -> None:
     parts = parser.parse_args().parts or ["files", "large", "artifact", "disk", "line"]
     with open_shell(os.environ) as terminal, open_machines(program(ROOT)) as ours:
         if {"files", "large"}.intersection(parts):
-            with tempfile.TemporaryDirectory() as unpacked, zipfile.ZipFile(RELEASE) as wheel:
+            with tempfile.TemporaryDirectory() as unpacked, zipfile.ZipFile(built(V0_9_0)) as wheel:
                 wheel.extractall(unpacked)
                 with open_machines(program(Path(unpacked, "hivemesh/packages")), "invite") as released:
                     if "files" in parts:

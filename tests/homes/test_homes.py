@@ -22,7 +22,8 @@ from tests.fakes.transcripts import START_MS, Claude, Codex, compact, stamp, wri
 from tests.fuzz.targets.sessions import FORMATS, places, take_message
 from tests.homes import CCUSAGE, RECORDED, SAMPLES, Home, ccusage_tokens, recorded
 from tests.process.nodes import open_network, until
-from tests.released.installation import RELEASED
+from tests.released.installation import V0_1_0
+from tests.released.wheels import built
 
 CLAUDE, CLAUDE_TERMINAL, GEMINI = "878b8a5e", "0e5f4a48", "bb506454"
 CODEX_SCRIPTS, CODEX_CALLS, CODEX_TERMINAL = "01a2ab31-87de", "01a2ab31-a6c5", "01a2ab31-d2ba"
@@ -369,7 +370,7 @@ trio.run(watch.Watcher(Database(here / "sessions.db", store.SCHEMA), here / "cla
 
 async def test_the_database_of_the_first_release_opens_whole(tmp_path):
     recorded(tmp_path)
-    (wheel,) = (path for path in RELEASED if path.parent.name == "b149e15")
+    wheel = built(V0_1_0)
     shutil.unpack_archive(wheel, tmp_path / "released", "zip")
     await trio.run_process(
         [sys.executable, "-c", RELEASED_SCAN], cwd=tmp_path, env=os.environ | {"PYTHONPATH": f"{tmp_path}/released"}

@@ -25,6 +25,7 @@ from node.base.system.build import FOLDERS
 from tests import effort
 from tests.once import SHARED, made_once
 from tests.process.nodes import PROGRAM, PYTHONPATH, ROOT, Node
+from tests.released.wheels import RELEASED, built
 
 STARTUP = str(ROOT / "tests/startup")
 
@@ -34,11 +35,7 @@ def version_of(wheel: Path) -> str:
     return wheel.name.split("-")[1]
 
 
-RELEASED = sorted(
-    Path(__file__).parent.glob("*/*.whl"), key=lambda wheel: [int(number) for number in version_of(wheel).split(".")]
-)
-"""The released versions, oldest first, each in a folder that is named by its commit."""
-V0_1_0, V0_2_0, V0_3_0, V0_4_0, V0_5_0, V0_6_0, V0_7_0, V0_8_0, V0_9_0 = RELEASED[:9]
+V0_1_0, V0_2_0, V0_3_0, V0_4_0, V0_5_0, V0_6_0, V0_7_0, V0_8_0, V0_9_0, V0_10_0 = RELEASED[:10]
 """For tests of what one version has or lacks."""
 
 
@@ -89,7 +86,7 @@ def restart_updated(node: Node, *options: str) -> Node:
 
 def _unpack(wheel: Path, packages: Path) -> None:
     """Write what pip would, in a fraction of its time."""
-    with zipfile.ZipFile(wheel) as archive:
+    with zipfile.ZipFile(built(wheel)) as archive:
         archive.extractall(packages)
     (about,) = packages.glob("*.dist-info")
     (about / "INSTALLER").write_text("pip\n")
@@ -119,7 +116,7 @@ def _compiled(wheel: Path) -> Path:
         else:
             _borrow_byte_code(folder / "hivemesh/packages")
 
-    return made_once(f"{wheel.stem}-{hashlib.sha256(wheel.read_bytes()).hexdigest()[:16]}", fill)
+    return made_once(f"{wheel.stem}-{hashlib.sha256(built(wheel).read_bytes()).hexdigest()[:16]}", fill)
 
 
 class Environment:

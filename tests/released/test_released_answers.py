@@ -14,9 +14,10 @@ import trio
 from node.migrations.clone_answers import migrate_clone_answers
 from node.tasks.requester.clone_answer import asked_id, load_answer
 from node.tasks.requester.file_rule import Kind, Use, goes
+from tests.released.installation import V0_9_0
+from tests.released.wheels import built
 from tests.unit.node.tasks.test_file_rule import MACHINES
 
-WHEEL = next(Path(__file__).parent.glob("60164962/*.whl"))
 SECRETS = [".env", "log/app.3.log", "caf\udce9.db"]
 # The last release stores random answers, also in the forms of 0.3.0 and 0.4.0, and says how it reads them.
 RELEASE = """
@@ -85,7 +86,7 @@ class Rows(set[bytes]):
 
 def test_the_answers_of_all_releases_keep_their_meaning_and_give_agents_nothing(tmp_path: Path):
     members = [MACHINES["mini"], MACHINES["tower"]]
-    program = f"import sys; sys.path.insert(0, {str(WHEEL / 'hivemesh/packages')!r})\n{RELEASE}"
+    program = f"import sys; sys.path.insert(0, {str(built(V0_9_0) / 'hivemesh/packages')!r})\n{RELEASE}"
     given = json.dumps([[member.node.hex() for member in members], SECRETS])
     cases = json.loads(subprocess.check_output([sys.executable, "-c", program], input=given, text=True, cwd=tmp_path))
     clone: Any = SimpleNamespace(objects="/src/shop/.git/objects", repository_id=b"shop")

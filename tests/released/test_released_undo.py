@@ -12,6 +12,7 @@ from tests.fakes.destroyed import make_busy_tree, picture, shell
 from tests.fakes.watched import Watched
 from tests.features.hooks.test_hook_saves import event
 from tests.released.installation import V0_3_0
+from tests.released.wheels import built
 
 UNHURRIED = """import sys
 from node.hooks import program, save_before_call as save, watchdog
@@ -30,7 +31,7 @@ program.Hook(sys.argv[1:]).run()
     ],
 )
 def test_its_copies_come_back(tmp_path, shown, line, words):
-    with zipfile.ZipFile(V0_3_0) as wheel:
+    with zipfile.ZipFile(built(V0_3_0)) as wheel:
         wheel.extractall(tmp_path, [name for name in wheel.namelist() if name.endswith(".py")])
     shop = make_busy_tree(tmp_path.resolve() / "shop")
     session, wanted = Watched(tmp_path / "home", shop), picture(shop)

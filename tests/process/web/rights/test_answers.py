@@ -14,6 +14,7 @@ from node.web.tokens import DIRECT, ON_LAN, VIA_RELAY
 from tests.process.web.rights import answers
 from tests.process.web.rights.answers import permitted
 from tests.released.installation import V0_8_0
+from tests.released.wheels import built
 
 RELEASED = ["say", "manage", "allow_asked", "start", "spend", "edits"]
 
@@ -21,7 +22,7 @@ RELEASED = ["say", "manage", "allow_asked", "start", "spend", "edits"]
 def test_the_phones_of_0_8_0_can_give_exactly_the_answers_that_they_could(tmp_path: Path):
     subsets = [list(some) for count in range(7) for some in itertools.combinations(RELEASED, count)]
     phones = list(itertools.product((DIRECT, ON_LAN, VIA_RELAY), subsets))
-    shutil.unpack_archive(V0_8_0, tmp_path, "zip")
+    shutil.unpack_archive(built(V0_8_0), tmp_path, "zip")
     script = "from node import __file__ as at; assert '/packages/' in at; import runpy, sys; "
     script += "runpy.run_path(sys.argv[1], run_name='__main__')"
     ran = subprocess.run(

@@ -15,7 +15,8 @@ from query.access.messages import RevocationBody
 from query.access.revocation_file import merge_revocation_file
 from tests.fakes.commands import call_here
 from tests.fakes.grants import attempt, grant, later, outcome
-from tests.released.installation import RELEASED
+from tests.released.installation import V0_1_0
+from tests.released.wheels import built
 
 
 def edit(folder, statement):
@@ -150,7 +151,7 @@ trio.run(register.authorise_and_charge_untrusted, attempt, now)
 
 
 def test_a_released_database_opens_whole_even_under_its_running_server(tmp_path, noon):
-    (wheel,) = (wheel for wheel in RELEASED if wheel.parent.name == "b149e15")
+    wheel = built(V0_1_0)
     words, pipe = [sys.executable, "-c", OLD_SERVER, str(noon.wall_ms)], subprocess.PIPE
     with subprocess.Popen(
         words, cwd=tmp_path, env=os.environ | {"PYTHONPATH": str(wheel)}, stdin=pipe, stdout=pipe, text=True
