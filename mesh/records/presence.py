@@ -27,7 +27,7 @@ from mesh.base.names import NodeId
 from mesh.base.recent import put_newest
 from mesh.records.record import Record
 
-REVISION = 10
+REVISION = 11
 """Revision of the protocol. Machines work together only at the same one, so each release that changes a message
 raises it.
 """

@@ -11,7 +11,7 @@ class _Claude(Agent):
     program = "claude"
     install = "npm install -g @anthropic-ai/claude-code"
     update = "claude update"
-    tested = ("2.1.332", "2.1.357")
+    tested = ("2.1.332", "2.1.361")
     marks = ("CLAUDECODE",)
     folder = ".claude"
     folder_variable = "CLAUDE_CONFIG_DIR"

@@ -8,7 +8,7 @@ class _Codex(Agent):
     title = "Codex"
     program = "codex"
     install = "npm install -g @openai/codex"
-    tested = ("0.171.0", "0.177.3")
+    tested = ("0.171.0", "0.183.0")
     marks = ("CODEX_SANDBOX", "CODEX_THREAD_ID")
     folder = ".codex"
     folder_variable = "CODEX_HOME"

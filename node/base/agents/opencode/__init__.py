@@ -8,7 +8,7 @@ class _Opencode(Agent):
     title = "opencode"
     program = "opencode"
     install = "npm install -g @opencode/cli"
-    tested = ("1.19.5", "2.2.5")
+    tested = ("1.19.6", "2.2.5")
     marks = ("OPENCODE",)
     folder = ".local/share/opencode"
     folder_variable = "XDG_DATA_HOME"

@@ -6,7 +6,7 @@ from node.base.agents.record import Agent
 class _Pi(Agent):
     name = title = program = "pi"
     install = "npm install -g @earendil-works/pi-coding-agent"
-    tested = ("0.74.2", "1.11.0")
+    tested = ("0.74.2", "1.12.0")
     marks = ("PI_CODING_AGENT",)
     folder = ".pi/agent"
     folder_variable = "PI_CODING_AGENT_DIR"
