@@ -59,6 +59,7 @@ class CloneAnswer:
         kept: Files and folders that stay here even after ``--ask-setup``.
         builds: The answer about each build for delegated agents, by its folder or a pattern.
         builds_with_values: Whether commands get a build that has something of a withheld file, by the mark of that.
+        despite_denial: The answer about each file that an agent's plain ``Read`` denial covers, by its path.
     """
 
     install: bool | None = None
@@ -74,6 +75,7 @@ class CloneAnswer:
     kept: list[str] = field(default_factory=list)
     builds: dict[str, str] = field(default_factory=dict)
     builds_with_values: dict[str, bool] = field(default_factory=dict)
+    despite_denial: dict[str, bool] = field(default_factory=dict)
 
     @property
     def withheld(self) -> list[str]:
