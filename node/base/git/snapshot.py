@@ -130,7 +130,7 @@ async def take_snapshot(
     with_layout: bool = False,
     is_environment: Callable[[str], bool] | None = None,
     declined: Collection[str] = (),
-    find_denied: Callable[[list[str]], list[str]] | None = None,
+    find_denied: Callable[[list[str]], Collection[str]] | None = None,
     find_copies: Callable[[list[str], list[str]], Awaitable[dict[str, str]]] | None = None,
     answers: Answers = NO_ANSWERS,
 ) -> Snapshot:
@@ -181,7 +181,7 @@ async def take_snapshot(
                 environments = stage.leave_out(is_environment) if is_environment else ()
                 left_out = tuple(map(os.fsdecode, stage.decline(set(map(os.fsencode, declined))))) if declined else ()
                 untracked = () if commit else stage.list_untracked()
-                denied: list[str] = []
+                denied: Collection[str] = ()
                 if find_denied and untracked:
                     denied = await trio.to_thread.run_sync(find_denied, [file.path for file in untracked])
                 if denied:  # A sandbox can hide the file, but not its blob.

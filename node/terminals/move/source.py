@@ -30,7 +30,7 @@ from node.sessions.status.summary import SessionBody
 from node.sessions.transcripts import store
 from node.tasks.agent.denials import agent_lines, bounded, machine_lines, origin_at, received_lines
 from node.tasks.requester.clone_answer import load_answer
-from node.tasks.requester.denied_paths import find_denied
+from node.tasks.requester.denied_paths import Denial, find_denied
 from node.tasks.requester.folder_search import find_untracked_copies
 from node.tasks.requester.received_objects import copy_missing
 from node.tasks.requester.send_pack import write_pack
@@ -232,7 +232,7 @@ class Source:
         copies = partial(find_untracked_copies, tasks, repository)
         travelled = await list_travelled(tasks, repository, record.session, record.snapshots)
 
-        def denied(paths: list[str]) -> list[str]:
+        def denied(paths: list[str]) -> dict[str, Denial]:
             # The merge of a return would take a file that is missing now for a deleted one.
             new = [path for path in paths if path not in travelled]
             return find_denied(tasks, repository, [os.fsdecode(record.folder)], new, [record.agent])
