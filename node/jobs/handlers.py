@@ -41,6 +41,7 @@ from node.jobs.state.lead import Predecessor
 from node.tasks.feature import TASKS
 from node.tasks.requester.agent_limits import caller_id
 from node.tasks.requester.placement import read_requirements
+from node.tasks.requester.recipients import require_recipient
 from node.tasks.state.set_aside import copy_json
 
 PLAN_BYTES_MAX = 4 << 20
@@ -103,6 +104,8 @@ class JobHandlers:
             ref=call.optional_text("ref") or "",
         )
         home = self._machine(base32(gateway.node) if gateway else on)
+        if home is not None:
+            await require_recipient(self.node.get(TASKS).context, home.node, cwd, request.answers)
         if await self.pull_requests.is_wanted(call, request, is_given_away=home is not None):
             return await self.pull_requests.load().start(request, may_ask=call.flag("asks_remote"))
         return await (self.fleet.here.start(request) if home is None else self.fleet.handover.give(request, home))

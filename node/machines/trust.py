@@ -32,9 +32,11 @@ from node.base.peers.rights import (
     SPEAK,
     RightSettings,
     in_words,
+    is_trusted,
     may,
     must_ask_command,
     naming_command,
+    needs_yes_to_receive,
 )
 from node.inbox.check_answer import may_answer
 from node.inbox.sources.who_may_answer import lasting_refusal
@@ -77,8 +79,21 @@ class TrustHandlers:
                 "approvers": list(now.approvers),
                 "managed": self.live.is_managed(),
             },
-            "machines": [_rights(me, one, self.live.rights()) for one in ([named] if named else self._others())],
+            "machines": [
+                {**_rights(me, machine, self.live.rights()), "receives": self._receives(machine)}
+                for machine in ([named] if named else self._others())
+            ],
         }
+
+    def _receives(self, machine: Member) -> str:
+        """Say whether a machine gets work from this one: ``yes``, ``no``, or ``ask`` while nobody has answered."""
+        if "worker" not in machine.roles:
+            return "no"
+        if not machine.mine:
+            return "ask"
+        if not needs_yes_to_receive(machine, self.live.rights()):
+            return "yes"
+        return {True: "yes", False: "no", None: "ask"}[self.live.recipients().get(machine.node)]
 
     async def change(self, call: Call) -> object:
         """Change all the given rights or none, and then list them. With ``yes_on`` or ``no_on``, answer for several
@@ -92,10 +107,33 @@ class TrustHandlers:
         if must_ask := call.optional_text("must_ask", bytes_max=8):
             noes = dict.fromkeys(BY_TRUST, must_ask)
         noes |= dict.fromkeys(call.texts("refused", count_max=len(BY_TRUST)), "yes")
+        receives = call.optional_text("receives", bytes_max=8)
+        if receives:
+            self._check_receives(named, receives, loses_trust=must_ask == "yes")
+        # This comes first, since the end of the trust judges the work that waits.
+        if named is not None and (receives or must_ask == "yes"):
+            await self.live.note_recipient(named.node, receives == "yes")
         await self.apply(named, words, noes)
         if named is not None and call.flag("untrusted"):
             await self.set_trusted(named.node, ())
         return await self.show(call)
+
+    def _check_receives(self, machine: Member | None, word: str, *, loses_trust: bool) -> None:
+        """Refuse a no that would have no effect."""
+        if machine is None or word not in ("yes", "no"):
+            raise Usage("--receives needs a machine's name, and yes or no", hint="list them: hivemesh machine trust")
+        if not (machine.mine and "member" in machine.roles):
+            raise Refused(
+                f"--receives is for your own machines with the role member, and {machine.label} is not one",
+                reason="role",
+                hint="see hivemesh machine list",
+            )
+        if word == "no" and not loses_trust and is_trusted(machine.node, self.live.rights()):
+            raise Refused(
+                f"{machine.label} is trusted, so it receives work; nothing was changed",
+                reason="trusted",
+                hint=f"to end both: {must_ask_command(machine, 'yes')}",
+            )
 
     async def _answer_for(self, call: Call) -> None:
         named = self._named(call)
@@ -212,7 +250,12 @@ class TrustHandlers:
     async def trust_fleet(self, machines: Iterable[bytes]) -> None:
         """Trust only the machines of the fleet that this one joins."""
         trusted = {base32(node): list(BY_TRUST) for node in machines}
-        await self.live.decided.change(lambda before: replace(before, trusted=trusted))
+
+        def change(before: Decided) -> Decided:
+            noes = {name: False for name, is_agreed in before.recipients.items() if not is_agreed}
+            return replace(before, trusted=trusted, recipients=noes)
+
+        await self.live.decided.change(change)
 
     def fully_trusted(self) -> tuple[NodeId, ...]:
         """List the person's other machines that lack nothing here of what all of them may do."""

@@ -28,11 +28,12 @@ from node.tasks.agent.task_gate import collect_hook_modules
 from node.tasks.handlers import TaskHandlers
 from node.tasks.requester.given_up import GivenUpTasks
 from node.tasks.requester.notifier import Notifier
+from node.tasks.requester.recipients import excluded_machines
 from node.tasks.result_handlers import EditGate
 from node.tasks.service import Tasks, open_tasks
 from node.tasks.space.declined import drop_everywhere
 from node.tasks.state.context import RefStores
-from node.tasks.state.task import Task
+from node.tasks.state.task import REQUESTED, Task
 
 SUBMITTING = {
     "allow": "--allow",
@@ -99,6 +100,7 @@ def _open(node: Node, nursery: Supervisor) -> AbstractAsyncContextManager[Tasks]
         inbox=node.get(INBOX).core,
         questions=node.get(INBOX).questions,
         add_line=node.live.add_line,
+        note_recipient=node.live.note_recipient,
         folder=node.home.resolved().tasks_dir,
         repositories=node.home.resolved().repos_dir,
         data_link=node.home.data_dir if Path(node.home.data_dir).is_symlink() else "",
@@ -117,11 +119,22 @@ REF_STORES: Feature[RefStores] = Feature("the ref stores", None)
 TASKS: Feature[Tasks] = Feature("tasks", _open)
 
 
+def _refuse_waiting(tasks: Tasks, nursery: Supervisor) -> None:
+    """End the tasks that have not started on a machine which may no longer receive them."""
+    excluded = excluded_machines(tasks.context, None)
+    if excluded:
+        tasks.context.space.checked = {}
+    for task in tasks.context.store.live(REQUESTED):
+        if task.worker in excluded:
+            nursery.start_soon(tasks.tracker.refuse_if_declined, task)
+
+
 def _open_commands(node: Node, nursery: Supervisor) -> TaskHandlers:
     tasks, watcher, notifier = node.get(TASKS), node.get(WATCHER), node.get(NOTIFIER)
     watcher.of_tasks, node.get(CALLERS).task_project = tasks.agent_sessions, tasks.project_of
     node.get(CALLERS).task_repository = lambda name: identity_of_task(tasks.task(name).spec)
     node.live.on_reload(tasks.queue.settings_changed.set)
+    node.live.on_reload(partial(_refuse_waiting, tasks, nursery))
     node.warnings.append(tasks.context.warnings)
     tasks.context.space.drop_declined = partial(drop_everywhere, tasks.context, tasks.tracker)
     nursery.keep_running("notifications", notifier.run)

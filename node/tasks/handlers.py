@@ -39,6 +39,7 @@ from node.tasks.requester.live_runs import LiveRuns
 from node.tasks.requester.notifier import Notifier
 from node.tasks.requester.place import way_to_make_folder
 from node.tasks.requester.placement import REQUIREMENTS_MAX, Choice, Requirement, read_requirements
+from node.tasks.requester.recipients import require_recipient
 from node.tasks.requester.request import RunRequest, SubmittedTask
 from node.tasks.requester.resume import FollowUp
 from node.tasks.requester.run_notes import RunNotes
@@ -247,12 +248,15 @@ class TaskHandlers:
         """
         has_where = bool(call.args.get("where"))
         if not has_where and (gateway := self.tasks.context.clusters.gateway_of(name, self.replica)):
+            await self._ask_about(call, gateway)
             return gateway, name
         if name.strip().lower() != ANY:
             self._check_member()
             if has_where:
                 raise Usage("--where needs `any` as the machine", hint="hivemesh run any --where ... -- CMD")
-            return find_other(name, self.replica.me, self.replica.members(), prefer_live=True), ""
+            named = find_other(name, self.replica.me, self.replica.members(), prefer_live=True)
+            await self._ask_about(call, named)
+            return named, ""
         choice = await self.pick(call, agent, takes_input=takes_input)
         if is_counted:
             self.tasks.placement.chosen[id(call)] = choice.node
@@ -261,6 +265,10 @@ class TaskHandlers:
         member = self.replica.member(choice.node)
         assert member is not None, "only members are chosen"
         return member, ""
+
+    async def _ask_about(self, call: Call, worker: Member) -> None:
+        folder = folder_of_call(call) if call.flag("tree") else None
+        await require_recipient(self.tasks.context, worker.node, folder, answers_of(call))
 
     async def pick(
         self, call: Call, agent: AgentSpec | None = None, *, takes_input: bool = False, asks_all: bool = False

@@ -517,6 +517,7 @@ async def open_tasks(
     ended: Callable[[Task], None] = lambda _: None,
     entered: Callable[[Task, str], None] = lambda task, state: None,
     add_line: Callable[[str, int], Awaitable[None]],
+    note_recipient: Callable[[NodeId, bool], Awaitable[None]] | None = None,
     brakes: StartConditions | None = None,
     stores: RefStores | None = None,
     explain_absence: Callable[[NodeId], Check | None] = lambda _: None,
@@ -548,6 +549,7 @@ async def open_tasks(
         ended: Called for each requested task that has ended.
         entered: Called for each state that a task has entered.
         add_line: Inserts a line into this machine's policy, at an index from 0, and applies it.
+        note_recipient: Stores whether a machine that is not trusted may receive work.
         brakes: Reasons for which tasks wait; with None every task waits until those of the context are set ready.
         stores: What the users of ref stores share.
         explain_absence: Returns why there is no link to a machine, and the mend.
@@ -590,6 +592,7 @@ async def open_tasks(
             look or (lambda: probe_sandbox(environment, folder, os.uname().machine, read_settings().sandbox_read))
         ),
         add_line=add_line,
+        note_recipient=note_recipient,
         sleep_inhibitor=SleepInhibitor(holder_of(environment, sys.platform) if holder is None else holder, environment),
         mirrors=Mirrors(repositories),
         data_link=data_link,

@@ -287,6 +287,7 @@ class Trust(TypedDict):
             approvals=str,
             mine=bool,
             must_ask=Annotated[list[str], "The rights for which it got a no, or no yes."],
+            receives=Annotated[str, "Whether this machine sends it work."],
         )
     ]
 

@@ -16,7 +16,7 @@ from mesh.base.errors import MeshError
 from mesh.base.known_secrets import KEY_FOLDERS
 from mesh.base.names import NodeId, base32, clean_name, unbase32
 from mesh.base.ports import Member
-from node.base.config.decided import open_decided
+from node.base.config.decided import Decided, open_decided
 from node.base.config.file import Value
 from node.base.config.lost_settings import remember_settings
 from node.base.config.run_settings import CPU_S, TIMEOUT_S, RunSettings
@@ -242,6 +242,23 @@ class LiveSettings:
         given = self.decided.state.trusted or {}
         return {right for key in self.keys_of(node) for right in given.get(base32(key), ())}
 
+    def recipients(self) -> dict[NodeId, bool]:
+        """Return the answers on whether machines may receive work, also for their later keys."""
+        answers = self.decided.state.recipients
+        return {key: is_agreed for name, is_agreed in answers.items() for key in self.keys_of(NodeId(unbase32(name)))}
+
+    async def note_recipient(self, node: NodeId, is_agreed: bool) -> None:
+        """Store whether a machine may receive work, and let a no reach the work that waits; raises OurFault."""
+        other_names = {base32(key) for key in self.own_keys()} - {base32(key) for key in self.keys_of(node)}
+
+        def change(before: Decided) -> Decided:
+            others = {name: answer for name, answer in before.recipients.items() if name in other_names}
+            return replace(before, recipients=others | {base32(node): is_agreed})
+
+        with trio.CancelScope(shield=True):
+            await self.decided.change(change, if_changed=True)
+            self.tell_listeners()
+
     def refused(self) -> MustAsk:
         """Return the noes to single machines. A new key does not end one."""
         noes = set()
@@ -330,6 +347,7 @@ class LiveSettings:
             must_ask=self.must_ask(),
             approvers=self.approvers(),
             managers=self.managers(),
+            recipients=self.recipients(),
         )
 
     def _hidden_folders(self) -> tuple[str, ...]:

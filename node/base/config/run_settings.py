@@ -112,6 +112,7 @@ class RunSettings:
     must_ask: frozenset[tuple[str, NodeId]] = frozenset()
     approvers: frozenset[NodeId] = frozenset()
     managers: frozenset[NodeId] = frozenset()
+    recipients: Mapping[NodeId, bool] = field(default_factory=dict)
 
     @property
     def rights(self) -> RightSettings:

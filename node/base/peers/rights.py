@@ -144,6 +144,11 @@ def must_ask_command(machine: Member, word: str) -> str:
     return f"hivemesh machine trust {shlex.quote(machine.name)}~{suffix(machine.node)} --must-ask {word}"
 
 
+def receives_command(machine: Member) -> str:
+    """Return the command that lets a machine receive work although it is not trusted."""
+    return f"hivemesh machine trust {shlex.quote(machine.name)}~{suffix(machine.node)} --receives yes"
+
+
 def must_ask_text(machine: Member) -> str:
     """Say why a machine lacks what the others have, with the cure."""
     return f"{machine.label} {NOT_TRUSTED}; to change that, there: {must_ask_command(machine, 'no')}"
@@ -225,6 +230,11 @@ def is_trusted(node: NodeId, settings: RightSettings) -> bool:
     """
     lacking = {right for right, key in settings.must_ask if key == node}
     return not lacking or (node in settings.speakers and not lacking.issuperset(SHARED_RIGHTS))
+
+
+def needs_yes_to_receive(machine: Member, settings: RightSettings) -> bool:
+    """Check for one of the person's members that is not trusted. A mere worker was invited to receive work."""
+    return machine.is_in_fleet and "member" in machine.roles and not is_trusted(machine.node, settings)
 
 
 def explain(me: Member, sender: Member, settings: RightSettings) -> dict[Right, Answer]:

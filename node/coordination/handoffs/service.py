@@ -35,6 +35,7 @@ from node.coordination.roles.caller import folder_of
 from node.coordination.roles.proven_caller import Party
 from node.tasks.feature import TASKS
 from node.tasks.requester.caller_rights import check_caller, is_offline
+from node.tasks.requester.recipients import require_recipient
 from node.tasks.requester.request import RunRequest
 from node.tasks.state.agent_spec import AgentRequest, checked_agent_request
 from node.tasks.state.ref_store import open_store
@@ -64,6 +65,7 @@ class Handoffs:
     def connect(self) -> None:
         """Begin to serve, and open those that were taken just before the node stopped."""
         self.mail.before_send.add(self._before_send, DraftRank.KIND)
+        self.mail.before_remote_take.append(self._before_remote_take)
         self.mail.after_take.append(self._after_take)
         self.mail.after_commit.append(self._on_change)
         self.mail.on_arrival.append(self._note)
@@ -105,6 +107,15 @@ class Handoffs:
             is_offline=offline,
         )
         return replace(draft, data=data.encoded())
+
+    async def _before_remote_take(self, reader: Party, message: Message) -> None:
+        """Leave a hand-over for another session if the reader's machine may not receive its tree."""
+        member = machine_by_id(reader.node, self.node.replica.members())
+        if message.kind != KIND or member is None:
+            return
+        data = attachment_untrusted(message.data)
+        if data.commit:
+            await require_recipient(self.trees.context, member.node, Path(data.top))
 
     async def _after_take(self, reader: Party, message: Message, args: Mapping[str, object]) -> dict[str, object]:
         if message.kind != KIND:

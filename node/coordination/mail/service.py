@@ -59,6 +59,7 @@ class Mail:
 
     Attributes:
         before_send: May refuse or change a draft; gets the sender and the arguments of the operation too.
+        before_remote_take: May refuse a reader on another machine a message whose home is here.
         before_ack, after_take: Run by the operations; the latter adds fields to the reply.
         withheld: Tell whether a message must not be given to a session at the moment.
         on_arrival, on_change, after_commit: See :class:`MailDatabase`.
@@ -70,6 +71,7 @@ class Mail:
         self.transport = Transport(database, directory, channels, self._has_reader, self.carry_out)
         self.loop_guard = LoopGuard()
         self.before_send: Ranked[Callable[[Party, Draft, Mapping[str, Any]], Awaitable[Draft]]] = Ranked()
+        self.before_remote_take: list[Callable[[Party, Message], Awaitable[None]]] = []
         self.before_ack: list[Callable[[Party, Message], Awaitable[None]]] = []
         self.after_take: list[Callable[[Party, Message, Mapping[str, Any]], Awaitable[Mapping[str, Any]]]] = []
         self.withheld: list[Callable[[Message], bool]] = []
@@ -494,6 +496,8 @@ class Mail:
         party = codec.party_of(request)
         if request.verb == "take":
             homed = [one for id_ in request.ids[:1] if (one := self.get(id_)) and self.is_home(one)]
+            for check in self.before_remote_take if homed else ():
+                await check(party, homed[0])
             return [
                 await self._change(one.id, lambda old: state.take(old, party, self.database.now_ms())) for one in homed
             ]

@@ -53,6 +53,7 @@ from node.jobs.state.update import Update
 from node.tasks import policy as policy
 from node.tasks.apply.objects import open_scratch
 from node.tasks.requester.received_objects import check_origin, copy_missing
+from node.tasks.requester.recipients import require_recipient
 from node.tasks.requester.send_pack import write_pack
 from node.tasks.state.context import TaskContext
 from node.tasks.state.result import REFS
@@ -193,6 +194,7 @@ class Handover:
 
     async def send_update(self, id_: str, base: Base, update: Update, member: Member) -> replies.Job:
         """Send a job that was given away its rebased branch; returns the job."""
+        await require_recipient(self._context, member.node, Path(base.top))
         refs = JobRefs(self._context, Path(base.top), id_)
         await refs.change([f"update {refs.prefix}sent/{update.head}-{update.base} {update.base}"])
         await refs.lend()

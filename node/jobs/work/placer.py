@@ -9,7 +9,7 @@ from __future__ import annotations
 
 import math
 from collections import Counter
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Container, Iterator
 from contextlib import contextmanager, suppress
 from dataclasses import dataclass, field, replace
 from functools import partial
@@ -195,11 +195,13 @@ class Placer:
             if waiter.demand.job == demand.job:
                 waiter.demand.excluded[node] = why
 
-    async def survey(self, question: AskCapacity, *, widely: bool = False) -> list[tuple[Member, Capacity]]:
+    async def survey(
+        self, question: AskCapacity, excluded: Container[NodeId] = (), *, widely: bool = False
+    ) -> list[tuple[Member, Capacity]]:
         """Return the present answers of the linked machines, and of a few more at a time while none takes the tasks, or
         if asked ``widely``.
         """
-        me, *others = self._members()
+        me, *others = [member for member in self._members() if member.node not in excluded]
         others = [member for member in others if member.linked or needs_link(member)]
         if question.cluster:
             others = [member for member in others if member.linked or question.cluster in member.clusters]
@@ -316,7 +318,7 @@ class Placer:
             answers = [
                 self._answer(demand, member, option)
                 for member in named
-                if self._is_asked(demand, member)
+                if self._is_asked(demand, member) and member.node not in demand.excluded
                 for option in demand.options
             ]
             if any(one.is_asked and now_s < one.awaited_s for one in answers) or (is_behind and demand.is_spare):

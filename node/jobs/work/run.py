@@ -26,6 +26,7 @@ from node.jobs.work.ports import JobSite, OnStarted
 from node.jobs.work.submit import StepSubmitter, key_of, put_mark, spec_for_slot
 from node.tasks.agent.config import CONFIG
 from node.tasks.requester.placement import read_requirements
+from node.tasks.requester.recipients import excluded_machines
 from node.tasks.service import Tasks
 from node.tasks.state import clusters
 from node.tasks.state.events import TaskLost
@@ -219,6 +220,7 @@ class ActionRun:
         if self._cancelled.is_set() or (isinstance(action, RunAgent) and action.continues and before is None):
             return self._without_task("the conversation that it continues was not kept")
         spec = await shared.submitter.draft(self._site, action, shared.stall_s())
+        self._excluded.update(excluded_machines(self._context, await shared.submitter.repository(self._site)))
         demand = self._demand(spec)
         spec, slot = replace(spec, cluster=demand.question.cluster), await self._take_slot(demand)
         if isinstance(slot, NoSlot):

@@ -26,6 +26,7 @@ from node.jobs.work.ports import JobSite, LoadRoleMail, Machine, OnStarted, Work
 from node.jobs.work.role_run import RoleRun
 from node.jobs.work.run import CANCELLED, ActionRun, Shared
 from node.jobs.work.submit import StepSubmitter, key_of, put_mark
+from node.tasks.requester.recipients import excluded_machines
 from node.tasks.service import Tasks
 from node.tasks.state.task import FINAL, REQUESTED, Task
 
@@ -194,6 +195,7 @@ class Work:
             step=StepSpec(job),
             cluster=cluster,
         )
+        excluded = excluded_machines(self._context, repository)
         return [
             Machine(
                 base32(member.node),
@@ -204,7 +206,7 @@ class Work:
                 told.network,
                 told.has_auto_setup,
             )
-            for member, told in await self._shared.placer.survey(question, widely=widely)
+            for member, told in await self._shared.placer.survey(question, excluded, widely=widely)
             if told.platform
         ]
 

@@ -32,6 +32,7 @@ from node.limits.quota.question import Successor
 from node.sessions.status.summary import SessionState
 from node.tasks.feature import TASKS
 from node.tasks.requester.agent_config import with_agent_config
+from node.tasks.requester.recipients import excluded_machines
 from node.tasks.state.task import REQUESTED, Task
 from node.terminals.fetch_changes import fetch_changes
 from node.terminals.start.feature import START
@@ -49,7 +50,8 @@ class HandOver:
 
     def machines(self) -> list[Member]:
         """List the owner's other machines that could take a terminal now."""
-        members = self.node.replica.members()
+        excluded = excluded_machines(self.starter.terminals.context, None)
+        members = [member for member in self.node.replica.members() if member.node not in excluded]
         return [one for one in members if one.is_in_fleet and "worker" in one.roles and is_reachable(one)]
 
     async def successors(self, state: SessionState) -> tuple[list[Successor], str]:

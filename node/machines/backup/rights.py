@@ -108,7 +108,10 @@ def _gate(folder: Path, restored: bool) -> Iterator[Right]:
     state = Lines(str(folder / "gate")).state
     yield from (Right("gate", line.text) for line in state.lines if not (restored and line.rule["action"] == "allow"))
     yield from (Right("gate", f"mode {mode} in {project}") for project, mode in state.modes.items())
-    for node, given in (open_decided(str(folder / "gate")).state.trusted or {}).items():
+    decided = open_decided(str(folder / "gate")).state
+    for node, is_agreed in decided.recipients.items():
+        yield Right("trust", f"the machine {node[:8]} {'receives' if is_agreed else 'receives no'} work")
+    for node, given in (decided.trusted or {}).items():
         if given:
             yield Right("trust", f"in the machine {node[:8]}: {', '.join(sorted(given))}")
 

@@ -12,6 +12,7 @@ from node.base.git.untracked import FindReceived, check_new_untracked, looks_sec
 from node.base.messages.extra_files import shown_path
 from node.tasks.requester.clone_answer import load_answer
 from node.tasks.requester.file_rule import Kind, goes, takes_folder
+from node.tasks.requester.recipients import excluded_machines
 from node.tasks.requester.request import Draft
 from node.tasks.requester.sent_files import SentFiles
 from node.tasks.state.context import TaskContext
@@ -30,7 +31,8 @@ async def with_any_machine(context: TaskContext, draft: Draft, task: Task) -> Ta
         terms = replace(terms, platform=context.platforms.get(task.worker, ""))
     if not request.yes and await _has_secrets_of_siblings(context, task):
         return replace(task, any_machine=replace(terms, only=(task.worker,)))
-    own = [member.node for member in context.directory.members() if member.is_in_fleet]
+    excluded = excluded_machines(context, snapshot.repository)
+    own = [member.node for member in context.directory.members() if member.is_in_fleet and member.node not in excluded]
     covered = [node for node in own if await _is_covered(context, draft, snapshot, node)]
     # A machine that joins later has got no yes either.
     if (

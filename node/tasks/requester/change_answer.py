@@ -18,6 +18,7 @@ from node.tasks.requester.extra_files import checked_names
 from node.tasks.requester.file_rule import Kind, Use, goes, takes_folder
 from node.tasks.requester.folder_search import search_folder
 from node.tasks.requester.ignored_here import list_ignored
+from node.tasks.requester.recipients import excluded_machines
 from node.tasks.state.context import TaskContext
 from node.tasks.state.left_output import folders_of
 
@@ -33,7 +34,8 @@ async def show_or_change(context: TaskContext, call: Call, cwd: Path | None) -> 
     ignored, agents, install = (call.optional_text(name) for name in ("ignored", "agents", "install"))
     if send:
         await _send_paths(context, repository, send)
-    own = [member for member in context.directory.members() if takes_folder(member)]
+    excluded = excluded_machines(context, repository)
+    own = [member for member in context.directory.members() if takes_folder(member) and member.node not in excluded]
     if ignored or agents or install:
         async with changing_answer(context, repository) as answer:
             if ignored == "yes":

@@ -38,6 +38,7 @@ from node.tasks.requester.folder_search import can_be_sent, folder_for, search_f
 from node.tasks.requester.ignored_here import artifact_test, list_files, list_ignored, settings_first
 from node.tasks.requester.path_dependencies import find_dependencies
 from node.tasks.requester.placement import request_capacity
+from node.tasks.requester.recipients import excluded_machines
 from node.tasks.requester.request import RunRequest, folder_in
 from node.tasks.requester.sent_list import fold_paths
 from node.tasks.requester.whole_folder import FOLDER_BYTES_MAX, Part
@@ -294,6 +295,9 @@ class CloneQuestions:
         sendable = (await folder_for(self.context, request.node, parts)).parts
         use = Use.COMMAND if for_person else Use.AGENTS_COMMAND
         machines = [member for member in self.context.directory.members() if is_open(use, member)]
+        # A machine that the answer lists may receive the clone's work, and Enter must not give that.
+        excluded = excluded_machines(self.context, self.repository)
+        machines = [member for member in machines if member.node not in excluded]
         if not for_person:
             machines = [member for member in machines if not is_open(Use.COMMAND, member)]
         # Or a script that fetches its own output would stop at its second run.

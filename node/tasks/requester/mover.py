@@ -25,6 +25,7 @@ from node.base.system.remove import removed_on_failure
 from node.base.wakeup import Wakeup
 from node.tasks.requester.agent_config import with_earlier_config
 from node.tasks.requester.placement import ANSWER_S, Candidate, Placement, has_free_slot, question_of
+from node.tasks.requester.recipients import may_receive, origin_of
 from node.tasks.requester.retry import new_attempt
 from node.tasks.requester.tracker import TaskTracker
 from node.tasks.state.context import TaskContext
@@ -120,10 +121,15 @@ class TaskMover:
         placement = self._placement
         answers: dict[AskCapacity, Candidate] = {}
         passed_over = {member.node}
+        receives: dict[bytes, bool] = {}
         for listed in waiting:
             if listed.worker in passed_over or not placement.may_take(member, listed):
                 continue
             if placement.lacks_program(member.node, listed.spec.argv):
+                continue
+            if listed.origin not in receives:
+                receives[listed.origin] = await may_receive(self._context, member.node, origin_of(listed))
+            if not receives[listed.origin]:
                 continue
             question = question_of(listed)
             if question not in answers:

@@ -38,7 +38,9 @@ from node.base.peers.asking import open_channel
 from node.base.peers.channels import receive_message
 from node.base.peers.on_demand import DIALLED_MAX, LINK_S
 from node.base.peers.purposes import PURPOSE_CAPACITY
+from node.base.peers.rights import receives_command
 from node.base.peers.versions import awaits_update, why_away
+from node.tasks.requester.recipients import excluded_machines, may_receive, origin_of
 from node.tasks.requester.validate import checked_seconds
 from node.tasks.state.context import TaskContext
 from node.tasks.state.task import REQUESTED, Key, Task
@@ -387,7 +389,12 @@ class Placement:
         request = AskCapacity(kind, known[0], wanted_s, known[1], agent, by_agent, login=login, access=access)
         request = replace(request, has_chosen_timeout=timeout_s is not None)
         mine = [member for member in context.directory.members() if member.is_in_fleet]
+        # They are not even asked, since the question names the project.
+        excluded = excluded_machines(context, repository)
+        skipped = [member for member in mine if member.node in excluded and "worker" in member.roles]
+        mine = [member for member in mine if member not in skipped]
         found = await self._ask_in_rounds(mine, request, requirements, argv, asks_all=asks_all)
+        found += [Candidate(member.node, member.unique_name, None, "not trusted") for member in skipped]
         if asks_all:
             asked, why = {one.node for one in found}, "too many machines to ask; name it in a list"
             found += [
@@ -396,6 +403,8 @@ class Placement:
         try:
             return choose(self.with_own_load(sorted(found, key=lambda one: one.name)), requirements)
         except Refused as refused:
+            if skipped:
+                refused.hint = f"to let {skipped[0].unique_name} receive work: {receives_command(skipped[0])}"
             if lent := await self._lent_machines():
                 refused.message += f"; `any` never chooses those that are lent to you: {', '.join(_listed(lent))}"
                 refused.hint = f"to use one: hivemesh run {lent[0]} -- CMD"
@@ -414,6 +423,7 @@ class Placement:
     async def pick_again(self, task: Task, excluded: Collection[NodeId] = ()) -> NodeId | None:
         """Pick a machine for the next attempt at a task for ``any``; None if none fits."""
         members = [one for one in self.workers() if one.node not in excluded and self.may_take(one, task)]
+        members = [member for member in members if await may_receive(self._context, member.node, origin_of(task))]
         requirements = _requirements_of_task(task)
         found = await self._ask_in_rounds(members, question_of(task), requirements, task.spec.argv)
         with suppress(Refused):

@@ -35,6 +35,7 @@ from node.tasks.requester.auto_setup import FurtherFiles, plan_setup
 from node.tasks.requester.clone_options import usable_paths
 from node.tasks.requester.declined_files import check_files
 from node.tasks.requester.extra_files import list_again
+from node.tasks.requester.recipients import origin_of, require_recipient
 from node.tasks.requester.request import RunRequest
 from node.tasks.requester.retry import check_variables_given
 from node.tasks.requester.send_pack import sent_tree
@@ -147,6 +148,7 @@ async def _continue(
         checked_agent_request(AgentRequest(follow_up.prompt, agent_request.agent, rules=rules))
     check_variables_given(follow_up.env, before.spec)
     submitter.check_can_submit(before.worker, before.spec.cluster)
+    await require_recipient(context, before.worker, origin_of(before), follow_up.answers)
     key = Key(REQUESTED, context.me, TaskId(context.entropy(16)), 1)
     folder = context.folder_of(key)
     make_folder(folder)

@@ -57,6 +57,7 @@ from node.tasks.requester.extra_files import beyond_tree, checked_names, git_for
 from node.tasks.requester.folder_notes import first_sent
 from node.tasks.requester.folder_search import find_untracked_copies
 from node.tasks.requester.place import own_place, start_rule, zoned_place
+from node.tasks.requester.recipients import check_recipient
 from node.tasks.requester.request import Draft, RunRequest, SubmittedTask, folder_in
 from node.tasks.requester.send_pack import keep_snapshot
 from node.tasks.requester.sent_files import SentFiles, last_sent_history
@@ -159,6 +160,8 @@ class TaskSubmitter:
                 draft.request = dataclasses.replace(draft.request, keep_dirty=False)
                 draft.notes += ("all parts get the same tree, so none gets --keep-dirty",)
         for draft in drafts:
+            if draft.request.tree or draft.request.terminal is None:
+                check_recipient(context, draft.request.node, repository)
             context.space.begin_check(draft.key)()  # Its files are chosen by the present answer.
         folders = [context.folder_of(draft.key) for draft in drafts]
         async with removed_on_failure(*folders):

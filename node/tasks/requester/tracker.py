@@ -55,6 +55,7 @@ from node.tasks.executor.output_log import LogWriter
 from node.tasks.requester.declined_files import check_files
 from node.tasks.requester.import_result import import_with_artifacts
 from node.tasks.requester.receive_output import OutputReceiver, ResultDownload
+from node.tasks.requester.recipients import NOT_TRUSTED
 from node.tasks.requester.send_env import send_env
 from node.tasks.requester.send_pack import PackSender
 from node.tasks.requester.shared_channel import SharedChannels
@@ -270,7 +271,8 @@ class TaskTracker:
         try:
             await check_files(self._context, task, task.worker, needs_clone=needs_clone)
         except Refused as refusal:
-            await self.cancel(task.key, f"{refusal.message}; start the task again")
+            way_on = refusal.hint if refusal.reason == NOT_TRUSTED else "start the task again"
+            await self.cancel(task.key, f"{refusal.message}; {way_on}")
             return True
         mark_checked()
         return False

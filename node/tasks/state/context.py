@@ -154,6 +154,7 @@ class TaskContext:
         shell: The shell of this machine's user, with its toolchains.
         explain_absence: Returns why there is no link to a machine, and the mend.
         data_link: The data folder's usual path if that is a symbolic link, which ``folder`` has resolved; else empty.
+        note_recipient: Stores whether a machine that is not trusted may receive work.
         questions: Asks a person in the inbox.
         clusters: The clusters for which this machine is the gateway.
         env_values: Environment values of tasks that have not started.
@@ -197,6 +198,7 @@ class TaskContext:
     mirrors: Mirrors
     shell: UserShell
     explain_absence: Callable[[NodeId], Check | None] = field(default=lambda _: None)
+    note_recipient: Callable[[NodeId, bool], Awaitable[None]] | None = None
     data_link: str = ""
     questions: NodeQuestions | None = None
     clusters: ClusterTable = field(default_factory=ClusterTable)

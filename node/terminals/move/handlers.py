@@ -16,7 +16,9 @@ from node.base.features import Node
 from node.base.messages.move import Arrived, Done, Expect, Locate, Location, Release
 from node.base.operations.best_row import best_row
 from node.base.operations.call import Call
+from node.base.operations.questions import answers_of
 from node.sessions.feature import FLEET
+from node.tasks.requester.recipients import require_recipient
 from node.tasks.state.terminal_spec import check_name
 from node.terminals.feature import TERMINALS
 from node.terminals.move.context import sandboxed
@@ -71,6 +73,8 @@ class MoveHandlers:
         )
         if name:
             check_name(name)
+        if source == context.me:
+            await require_recipient(context.tasks, target, None, answers_of(call))
         if target != source:
             await self.moves.ask(
                 target,

@@ -33,6 +33,7 @@ from node.tasks.requester.clone_answer import load_answer
 from node.tasks.requester.denied_paths import Denial, find_denied
 from node.tasks.requester.folder_search import find_untracked_copies
 from node.tasks.requester.received_objects import copy_missing
+from node.tasks.requester.recipients import check_recipient
 from node.tasks.requester.send_pack import write_pack
 from node.terminals.checkouts.copied_from import source_identity
 from node.terminals.host.drafts_and_background import find_unfinished
@@ -79,6 +80,7 @@ class Source:
         """
         context, key, target = self.context, (order.agent, order.session), NodeId(order.target)
         context.check_right(asker)
+        check_recipient(context.tasks, target, None)
         if order.fork:
             return await self._fork(order, asker, tell)
         self._check_claim(self._check_here(key))
@@ -356,6 +358,7 @@ class Source:
                     record, partial(state.offer, move=order.move, target=order.target)
                 )
             offer = await self._offer(order, record, snapshot, scratch)
+            check_recipient(context.tasks, NodeId(order.target), None)  # A no may have come while the agent ended.
             async with open_exchange(context, NodeId(order.target), offer, bulk=True) as exchange:
                 want = await exchange.reply(Want, WORK_S, tell)
                 sent = await self._with_plan(key, files, tell)

@@ -16,6 +16,11 @@ _BY_NAME = {
     "approvals": "approve waiting tasks, and steer jobs",
 }
 _RIGHTS = _FOR_ALL | _BY_NAME
+_RECEIVES = {
+    "yes": "It receives your work; --must-ask yes ends that.",
+    "ask": "It receives work only from clones whose `task files` says yes to it; see --receives.",
+    "no": "It receives no work; see --receives.",
+}
 
 
 def register(parser: argparse.ArgumentParser) -> None:
@@ -30,6 +35,8 @@ def register(parser: argparse.ArgumentParser) -> None:
         parser.add_argument(f"--{right}", choices=("yes", "no"), metavar="yes|no", help=f"MACHINE may {words} here")
     about = "MACHINE must ask for what all your machines may do here, as a new one must; no trusts it"
     parser.add_argument("--must-ask", choices=("yes", "no"), metavar="yes|no", help=about)
+    about = "MACHINE may receive your work and files although you do not trust it; it gets no right here"
+    parser.add_argument("--receives", choices=("yes", "no"), metavar="yes|no", help=about)
     parser.set_defaults(act=_trust)
 
 
@@ -39,7 +46,7 @@ def _as_setting(word: str) -> str:
 
 
 def _trust(arguments: argparse.Namespace, console: Console) -> int:
-    changes = {right: word for right in (*_RIGHTS, "must_ask") if (word := getattr(arguments, right))}
+    changes = {right: word for right in (*_RIGHTS, "must_ask", "receives") if (word := getattr(arguments, right))}
     found = console.call("trust.change" if changes else "trust.show", {"machine": arguments.node, **changes})
     return console.show(found, _print_rights)
 
@@ -55,6 +62,7 @@ def _print_rights(console: Console, found: Any) -> None:
             name = shown(f"{quote(row['name'])}~{row['node'][:4]}")
             console.text(f"{shown(row['name'])} is not trusted with {', '.join(row['must_ask'])}; to change that:")
             console.line(console.advice(f"  hivemesh machine trust {name} --must-ask no"))
+            console.text(_RECEIVES[row["receives"]])
     console.line("\nFor all your machines that you trust, also later ones (mine, ask or off):")
     for right, words in _FOR_ALL.items():
         value = settings["terminals.allow" if right == "terminals" else right]

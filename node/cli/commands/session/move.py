@@ -12,6 +12,7 @@ from mesh.base.errors import Refused
 from node.cli.client import NodeError
 from node.cli.console import Console, shown
 from node.cli.names.any_name import with_any_name
+from node.cli.tree_questions import add_answer
 
 MAY_ASK = "the agent may first ask whether to trust the folder; see hivemesh inbox"
 
@@ -47,6 +48,9 @@ def _ask(console: Console, operation: str, args: dict[str, object]) -> dict[str,
         try:
             found: Any = console.call(operation, args, timeout_s=None, on_event=console.show_event)
         except NodeError as refusal:
+            if refusal.question is not None:
+                add_answer(refusal, args, console)
+                continue
             if refusal.reason not in questions or not console.may_ask():
                 raise
             flag, question = questions.pop(refusal.reason)

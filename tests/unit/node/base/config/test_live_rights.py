@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import os
 from pathlib import Path
 from types import SimpleNamespace
 
@@ -9,7 +10,7 @@ import pytest
 
 from mesh.base.errors import Usage
 from mesh.base.names import NodeId, base32
-from node.base.config.decided import Decided
+from node.base.config.decided import Decided, open_decided
 from node.base.config.live import LiveSettings
 from node.base.config.setting import check_value
 from node.base.config.settings import load_settings, setting_of
@@ -54,6 +55,17 @@ def test_a_new_key_does_not_end_a_no(live_with):
     live = live_with(f'[must_ask]\nruns = ["{base32(MINI)}"]')
     live.keys_of = lambda node: [MINI, RENEWED] if node in (MINI, RENEWED) else [node]
     assert live.must_ask() == {("runs", MINI), ("runs", RENEWED)}
+
+
+async def test_the_answer_about_receiving_work_is_stored_gives_no_right_and_outlasts_a_key(live_with):
+    live = live_with()
+    live.decided.state = Decided(trusted={})
+    live.keys_of = lambda node: [MINI, RENEWED] if node in (MINI, RENEWED) else [node]
+    rights = live.rights()
+    await live.note_recipient(MINI, True)
+    assert (live.run_settings().recipients, live.rights()) == ({MINI: True, RENEWED: True}, rights)
+    await live.note_recipient(RENEWED, False)
+    assert open_decided(os.path.dirname(live.decided.path)).state.recipients == {base32(RENEWED): False}
 
 
 def test_admins_manage_only_with_the_setting_in_its_fleet_and_until_a_no(live_with):

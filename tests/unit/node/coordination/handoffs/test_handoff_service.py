@@ -14,6 +14,7 @@ import trio
 from mesh.base.errors import MeshError, PeerFault, Refused
 from mesh.base.names import base32
 from mesh.base.ports import Member
+from node.base.config.run_settings import RunSettings
 from node.base.git.command import Git
 from node.base.messages.handoffs import HANDOFF_MESSAGES, Fetch
 from node.base.operations.call import Call
@@ -42,7 +43,13 @@ from tests.fakes.trees import ENVIRON, git, make_repository, write
 COMMIT = "a" * 40
 
 
-def handoffs_of(desk: Desk, trees: object = None) -> Handoffs:
+def handoffs_of(desk: Desk, trees: object = None, settings: RunSettings | None = None) -> Handoffs:
+    context = SimpleNamespace(
+        settings=settings or RunSettings(),
+        directory=desk.replica,
+        own_git=Git(ENVIRON, time_limit_s=30, trusted_home=False),
+    )
+    trees = trees or SimpleNamespace(context=context)
     made = Handoffs(desk.node, Later(), desk.mail, trees, LastHandoffs(desk.home.handoffs_dir))
     made.connect()
     return made
@@ -170,6 +177,12 @@ async def test_a_hand_over_starts_a_task_only_on_another_machine_of_the_user(des
     assert handoffs._is_to_open(message) == (where != "here")
     await handoffs.nursery.run()
     assert not started.requests
+
+
+async def test_a_session_on_a_machine_that_may_receive_no_work_cannot_take_a_hand_over(desk: Desk) -> None:
+    handoffs_of(desk, settings=RunSettings(must_ask=frozenset({("runs", desk.mini.node)})))
+    with pytest.raises(Refused, match="is not trusted"):
+        await taken_on(desk, desk.mini)
 
 
 async def test_another_machines_hand_over_sends_no_tree_of_this_one(desk: Desk) -> None:

@@ -12,6 +12,7 @@ from mesh.base.clock import Now
 from mesh.base.errors import Refused
 from mesh.base.names import NodeId
 from node.base.agents.registry import get_agent
+from node.base.config.run_settings import RunSettings
 from node.base.messages.inbox import IN_SANDBOX
 from node.base.messages.terminals import TerminalSpec
 from node.base.operations.call import Call
@@ -106,7 +107,7 @@ def hand_over_of(desk: Desk, *terminals: SimpleNamespace, by_agent: bool = False
         local=lambda: terminals,
         is_isolated=lambda _: False,
         member=desk.replica.member,
-        context=SimpleNamespace(folder=desk.folder, own_git=None),
+        context=SimpleNamespace(folder=desk.folder, own_git=None, settings=RunSettings(), directory=desk.replica),
     )
     return HandOver(desk.node, SimpleNamespace(terminals=own, open=returning()), checkpoints)
 
@@ -137,6 +138,9 @@ async def test_files_go_only_to_own_workers_and_never_from_a_sandbox(
     assert [one.name for one in service.machines()] == ["lab"]
     assert await service._can_send_files(STATE)
     assert not await service._can_send_files(SimpleNamespace(body=BODY, cwd=f"{desk.folder}/task/tree"))
+    service.starter.terminals.context.settings = RunSettings(must_ask=frozenset({("runs", desk.lab.node)}))
+    desk.mesh.nodes[2].roles = frozenset({"member", "worker"})
+    assert service.machines() == []
 
 
 async def test_the_next_agent_in_a_sandbox_finds_no_login_of_the_earlier_one(desk: Desk) -> None:

@@ -186,6 +186,21 @@ async def test_only_a_machine_that_may_speak_moves_a_session_and_only_between_ow
     assert (await laptop.take(OFFER), laptop.state, mini.state) == ("policy", None, state.HERE)
 
 
+async def test_a_session_moves_to_no_machine_that_may_not_receive_work(mini: Machine, laptop: Machine):
+    async def say_no(_: str) -> None:
+        mini.settings = replace(mini.settings, recipients={LAPTOP.node: False})
+
+    mini.settings = replace(mini.settings, must_ask=frozenset({("runs", LAPTOP.node)}))
+    mini.watcher.process = object()
+    assert await move(mini, laptop) == "not_trusted", "before its agent is ended"
+    mini.watcher.process = None
+    mini.settings = replace(mini.settings, recipients={LAPTOP.node: True})
+    assert await move(mini, laptop, say_no) == "not_trusted"
+    assert laptop.state is None
+    mini.settings = replace(mini.settings, recipients={LAPTOP.node: True})
+    assert await move(mini, laptop) == ""
+
+
 async def test_a_session_of_a_sandbox_or_a_task_does_not_move(mini: Machine):
     await mini.add("claude", state="done", session=SESSION, sandboxed=True)
     assert await mini.ask(RELEASE) == await mini.ask(Locate(SESSION)) == "sandboxed"
