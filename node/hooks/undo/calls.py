@@ -1,5 +1,5 @@
-"""Reads from an agent's tool call what it would delete or overwrite. It looks at the file system, and starts and
-changes nothing.
+"""Reads from an agent's tool call what it would delete or overwrite. It looks at the file system, and changes
+nothing.
 
 Snapshots cover a project whatever a call does. This is for what they lack: refs, paths outside the project, and
 deletions, which get larger bounds and a question.
@@ -9,6 +9,7 @@ Where a line does not tell exactly, the answer has too much rather than too litt
 from __future__ import annotations
 
 import os
+import time
 
 from hive.shell.file_arguments import WRITES, changes_nothing, file_uses
 from hive.shell.invocation import Invocation, joined
@@ -17,6 +18,7 @@ from hive.shell.wrappers import found_paths
 from node.base.projects.work_tree import FILE_BYTES_MAX, WorkTree, is_real_folder, is_within, resolved
 from node.base.system.disk import read_start
 from node.hooks.gate.call import DISCARDERS, EDITORS, Call
+from node.hooks.undo import find_dry_run
 from node.hooks.undo.git_calls import STASH, TOP, GitEffect, clean_words, git_effect, is_known
 from node.hooks.undo.globs import SOME_OF, Globs
 from node.undo.loss import DELETED, EDITED, IGNORED, UNTRACKED, Loss
@@ -95,6 +97,8 @@ class _Reader:
         self._top = tree.top if (tree := call.repository_of(call.cwd)) else ""
         self._globs = Globs(self._top)
         self._finds = [command for command in call.commands if command.program == "find"]
+        self._found_by: dict[Invocation, list[str] | None] = {}
+        self._finds_end_s = time.monotonic() + find_dry_run.SECONDS_MAX
         # Earlier commands of the line change what the later ones meet.
         self._moved: list[tuple[str, str]] = []
         self._has_added = self._has_dropped = self._in_submodules = False
@@ -111,14 +115,21 @@ class _Reader:
             self._git(what, command)
         elif name in ("rm", "rimraf", "unlink"):
             with_folders = name == "rimraf" or given.has("-r") or given.open
-            self._delete(
-                what, [joined(command.folder, path) for path in given.operands if path], with_folders=with_folders
-            )
+            patterns = [joined(command.folder, path) for path in given.operands if path]
+            starter = command.wrapper.program if command.wrapper else ""
+            finds = [find for find in self._finds if not set(patterns).isdisjoint(_patterns_of(find))]
+            if starter == "xargs" and any(map(is_unknown, patterns)):
+                finds = self._finds
+            for find in finds:
+                self._delete_found(what, find, with_folders=with_folders)
+                if starter in ("find", "xargs"):  # Elsewhere the same pattern may be a wildcard of the shell.
+                    patterns = [pattern for pattern in patterns if pattern not in _patterns_of(find)]
+            self._delete(what, patterns, with_folders=with_folders)
         elif name == "find":
             if given.has("-delete") and (
                 not given.has("-empty") or given.has("-o", "-or", "-not") or "!" in command.words
             ):
-                self._delete(what, [joined(command.folder, path) for path in found_paths(command)])
+                self._delete_found(what, command, with_folders=True)
         elif name in _COPIERS:
             self._copy(what, command, name, given.operands)
         elif name in ("apply_patch", "applypatch"):
@@ -155,19 +166,25 @@ class _Reader:
                 [path for path in paths if with_folders or path.endswith(SOME_OF) or not is_real_folder(path)]
                 + self._moved_to(pattern),
             )
-            self._add(what, self._hidden(pattern))
 
-    def _hidden(self, pattern: str) -> list[str]:
-        """List the names with a leading dot that a star means if it stands for all that ``find`` yields."""
-        for find in self._finds if pattern.endswith("/*") else ():
-            if pattern in (joined(find.folder, path) for path in found_paths(find)):
-                spares_git = any(".git" in word for word in find.words)
-                return [
-                    path
-                    for path in self._globs.expand(pattern[:-1] + ".*")
-                    if not (spares_git and path.endswith("/.git"))
-                ]
-        return []
+    def _delete_found(self, what: str, find: Invocation, *, with_folders: bool) -> None:
+        """Note the deletion of what a ``find`` yields: exactly if a dry run tells, and else all that it may be."""
+        if find not in self._found_by:
+            self._found_by[find] = find_dry_run.dry_run(find, self._finds_end_s - time.monotonic())
+        found = self._found_by[find]
+        if found is not None and not self._moved:
+            self._add(what, _outermost([path for path in found if with_folders or not is_real_folder(path)]))
+            return
+        spares_git = any(".git" in word for word in find.words)
+        for pattern in _patterns_of(find):
+            paths = self._globs.expand(pattern)
+            if pattern.endswith("/*"):
+                hidden = self._globs.expand(pattern[:-1] + ".*")
+                paths += [path for path in hidden if not (spares_git and path.endswith("/.git"))]
+            self._add(what, paths + self._moved_to(pattern))
+            is_in_top = any(path.endswith(SOME_OF) and resolved(path) == self._top for path in paths)
+            if is_in_top and not find_dry_run.is_of_tool(os.path.basename(pattern)):
+                self.found.add(what, Loss([self._top], {IGNORED}))
 
     def _overwrite(self, what: str, pattern: str) -> None:
         paths = self._globs.expand(pattern)
@@ -288,6 +305,16 @@ class _Reader:
             # A snapshot has the project's ignored files, and a data set among them must not make every guess ask.
             if outside := [folder for folder in folders if folder != self._top]:
                 self.found.add(what, Loss(outside, {IGNORED}))
+
+
+def _patterns_of(find: Invocation) -> list[str]:
+    return [joined(find.folder, path) for path in found_paths(find)]
+
+
+def _outermost(paths: list[str]) -> list[str]:
+    """Leave out the paths whose folder is listed too."""
+    listed = {path.rstrip("/") for path in paths}
+    return [_entry(path) for path in paths if os.path.dirname(path.rstrip("/")) not in listed]
 
 
 def _submodules(tree: WorkTree) -> list[WorkTree]:

@@ -5,6 +5,7 @@ and which calls load that reader.
 from __future__ import annotations
 
 import os
+import subprocess
 
 import pytest
 
@@ -12,6 +13,7 @@ from node.hooks.gate.call import Call
 from node.hooks.undo import globs
 from node.hooks.undo.calls import Discards, discards_of
 from node.undo.loss import EDITED, IGNORED, UNTRACKED
+from node.undo.only_copies import find_only_copies
 from tests.fakes.gate import Gate
 
 LETTERS = {EDITED: "e", UNTRACKED: "u", IGNORED: "i"}
@@ -65,8 +67,16 @@ SHELL = {
     'rm "$DIR/.env"': ".env eiu",
     "find . -name '*.py' -delete": "src/a.py src/b.py eiu",
     "find src -type f -exec rm {} +": "src/a.py src/b.py src/local.toml eiu",
-    "find . -mindepth 1 -delete": "README app link src eiu | .env .git .gitignore eiu",
-    "find . -type f -not -path './.git/*' -exec rm {} +": "README link eiu | .env .gitignore eiu",
+    "find . -mindepth 1 -delete": ".env .git .gitignore README app link src eiu",
+    "find . -type f -not -path './.git/*' -exec rm {} +": (
+        ".env .gitignore README app/[id]/page.tsx src/a.py src/b.py src/local.toml eiu"
+    ),
+    "find . -delete": ". eiu",
+    "find . -name .git -prune -o -path '*.toml' -print0 | xargs -0 rm": "src/local.toml eiu",
+    "find src -type f ! \\( -name '*.py' -o -name '*.md' \\) -delete": "src/local.toml eiu",
+    "find src -type l; rm src/*": "src/a.py src/b.py src/local.toml eiu",
+    'find . -size "+$SIZE" -delete': ". eu | . i",
+    "find . -regex '.*toml' -exec rm {} +": ". eu | . i",
     "find . -name '*.tsx' | xargs rm": "app/[id]/page.tsx eiu",
     "git ls-files -o | xargs rm": ". eu",
     "mv README gone && rm gone": "README eiu",
@@ -207,7 +217,42 @@ def test_the_forms_of_codex_are_read(shop):
 
 def test_a_wildcard_among_too_many_files_means_its_folder(shop, monkeypatch):
     monkeypatch.setattr(globs, "ENTRIES_MAX", 1)
-    assert read(shop, "rm src/*.py") == read(shop, "find src -name b.py -delete") == "src eu | src i"
+    assert read(shop, "rm src/*.py") == read(shop, "find src -name b.py -links 1 -delete") == "src eu | src i"
+    assert read(shop, "find . -name local.toml -delete") == "src/local.toml eiu"
+    assert read(shop, "find . -name '*.pyc' -delete") == ""
+    assert read(shop, "find . -name '*.pyc' -links 1 -delete") == ". eu"
+
+
+@pytest.mark.parametrize(
+    "line",
+    [
+        "find . -type f -size +50k -delete",
+        "find . -size +50k -exec ls -l {} \\; -exec rm -f {} +",
+        "find . -size +50k -print0 | xargs -0 rm",
+        "find . -size +50k | sort | xargs -I{} rm {}",
+        "find . -size +50k -exec sh -c 'rm \"$1\"' _ {} \\;",
+        "find . -size +50k -printf '%p\\n' | xargs rm",
+        'find . -size +50k | while read f; do rm "$f"; done',
+        "rm $(find . -size +50k)",
+        "find . -name '*.md' -o -size +50k -type f -delete",
+    ],
+)
+def test_a_find_from_the_top_has_its_ignored_files_saved(tmp_path, line):
+    gate = Gate(tmp_path.resolve())
+    gate.write("runs/\n", ".gitignore")
+    gate.commit()
+    gate.write("w" * 60_000, "runs/7/model.pt")
+    losses = discards_of(Call(str(gate.shop), "Bash", {"command": line})).losses
+    assert str(gate.shop / "runs/7/model.pt") in find_only_copies(losses).files
+    subprocess.run(["bash", "-c", line], cwd=gate.shop, check=True, capture_output=True)
+    assert not (gate.shop / "runs/7/model.pt").exists()
+
+
+def test_the_dry_run_of_a_find_changes_nothing(shop):
+    before = sorted(shop.rglob("*"))
+    for action in ("-fprint made", "-fls made", "-exec touch made \\;", "-execdir touch made {} +", "-name -exec"):
+        read(shop, f"find . {action} -delete")
+    assert sorted(shop.rglob("*")) == before
 
 
 def test_the_description_has_no_argument_that_may_be_a_secret(shop):
