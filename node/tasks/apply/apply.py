@@ -490,8 +490,6 @@ class Results:
         is_persons = task.key.side == REQUESTED and task.origin and not task.agent_depth and task.spec.step is None
         if not (is_persons and task.result and task.result.tip and task.result.files_changed):
             return False
-        if task.state != "done" and not task.result.is_kept:
-            return False
         with self._context.opened(task) as at:
             return at >= 0 and not read_file(at, DISMISSED, 1) and self.applied_in(task) is None
 

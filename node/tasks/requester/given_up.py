@@ -26,6 +26,7 @@ from node.base.system.disk import replace_file
 from node.base.system.open_at import read_file
 from node.base.wakeup import Wakeup
 from node.inbox.sources.questions import NodeQuestions, Question
+from node.tasks.apply.apply import DISMISSED
 from node.tasks.state.approval_request import command_line
 from node.tasks.state.context import TaskContext
 from node.tasks.state.task import DECLINED, OUTPUT_ONLY, REQUESTED, Key, Task
@@ -45,8 +46,8 @@ GONE_S = 15.0
 """Time for which a worker must stay gone. Every machine looks gone for a moment when this one starts or wakes."""
 GATHER_S = 0.5
 """Pause in which ends gather, so that they change the item once."""
-DISMISSED = "dismissed"
-"""File in the folder of a task whose end the person has seen."""
+DISMISSED_END = "dismissed-end"
+"""File in the folder of a task whose end the person has seen. That decides nothing about its changes."""
 DISMISSED_GONE = "dismissed-gone"
 """The same for an unfinished task on a worker that is gone; its end is news again."""
 DISMISSED_LONG = "dismissed-long"
@@ -152,13 +153,13 @@ class GivenUpTasks:
         if task.reason == OUTPUT_ONLY or self._context.store.get(task.key.next_attempt) is not None:
             return False
         with self._context.opened(task) as at:
-            return at >= 0 and not read_file(at, mark or _mark_of(task), 1)
+            return at >= 0 and not any(read_file(at, name, 1) for name in (mark or _mark_of(task), DISMISSED))
 
     def _question(self, tasks: Sequence[Task]) -> Question:
         by_cause: dict[object, list[Task]] = {}
         for task in tasks:
             # `logs` and `show` take only one id.
-            is_alone = _has_output(task) or _has_no_machine(task) or task.reason == DECLINED
+            is_alone = _has_changes(task) or _has_output(task) or _has_no_machine(task) or task.reason == DECLINED
             cause = (task.worker, task.detail, _advice(task), is_alone and task.key)
             by_cause.setdefault(cause, []).append(task)
         groups = list(by_cause.values())
@@ -266,6 +267,8 @@ def _why_named(task: Task) -> str:
 
 def _advice(task: Task) -> str:
     """Return the next step for a task, up to its id."""
+    if _has_changes(task):
+        return f"output: hivemesh logs {task.text_id[:12]}; its changes: hivemesh diff"
     if _has_output(task):
         return "output: hivemesh logs"
     if _has_no_machine(task):
@@ -277,6 +280,10 @@ def _advice(task: Task) -> str:
     if task.any_machine is None:
         return "to cancel: hivemesh task cancel"
     return "to run elsewhere, remove that machine, then: hivemesh task retry"
+
+
+def _has_changes(task: Task) -> bool:
+    return task.result is not None and task.result.files_changed > 0
 
 
 def _has_output(task: Task) -> bool:
@@ -297,4 +304,4 @@ def _can_retry(task: Task) -> bool:
 
 
 def _mark_of(task: Task) -> str:
-    return DISMISSED if task.final else DISMISSED_GONE
+    return DISMISSED_END if task.final else DISMISSED_GONE

@@ -10,6 +10,7 @@ from node.base.messages.agents import AgentReport, AgentSpec
 from node.base.storage.checksummed import write_object
 from node.tasks.apply.apply import DISMISSED
 from node.tasks.gc import DAY_MS, remove_orphans, sweep_old
+from node.tasks.requester.given_up import GivenUpTasks
 from node.tasks.several.watch import SupersededRuns
 from node.tasks.state.ref_store import locate_store, tidy_stores
 from node.tasks.state.result import TaskResult
@@ -72,6 +73,20 @@ async def test_an_agents_result_waits_in_the_list_until_a_day_after_the_person_h
         await sweep_old(desk.context)
         assert desk.stored(dismissed) is None
         assert desk.stored(waiting) is not None
+
+
+async def test_the_changes_of_a_delegation_that_did_not_succeed_stay_after_its_end_was_seen(tmp_path):
+    async with open_desk(tmp_path) as desk:
+        delegated = {"spec": {"agent": AgentSpec("claude", "go")}, "origin": b"/shop", "result": CHANGED}
+        delegated |= {"agent": AgentReport(session="s"), "is_detached": True, "exit_code": 1}
+        tasks = [await add_old(desk, state, **delegated) for state in ("failed", "timed_out", "cancelled")]
+        item = GivenUpTasks(desk.context, None, None)
+        question = item._question(tasks[:2])
+        assert all(f"hivemesh diff {task.text_id[:12]}" in question.hints[at] for at, task in enumerate(tasks[:2]))
+        await item._settle(tasks, "ok", "")
+        assert not any(map(item._is_unseen, tasks))
+        await sweep_old(desk.context)
+        assert all(desk.tasks.results.must_stay(desk.stored(task)) for task in tasks)
 
 
 async def test_a_failed_turn_stays_for_its_follow_up_however_many_tasks_come_later(tmp_path, monkeypatch):
