@@ -59,7 +59,7 @@ def test_both_ends_name_the_cause_and_an_update_brings_all_work_home(tmp_path: P
         ):
             ran = laptop.run(*words, code=None, timeout_s=10)
             assert CURE in " ".join((ran.out + ran.err).split()), ran
-        assert "was not reached" in laptop.run("stop", stopped).out
+        assert "was not reached" in laptop.run("stop", stopped, code=4).out
         waiting = laptop.ask("run", "mini", "--no-tree", "--detach", "--", "echo", "late")["task"]
 
         refused = mini.run(

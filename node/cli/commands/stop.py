@@ -69,7 +69,12 @@ def _stop(arguments: argparse.Namespace, console: Console) -> int:
         console.json([one.json() for one in stopped])
     elif not arguments.now:
         _offer_now(console, stopped, " ".join(target.short_name for target in targets.values()))
-    return 0
+    return _exit_code(stopped)
+
+
+def _exit_code(stopped: list[Stopped]) -> int:
+    """Return 4 if a machine was not reached, so that a script does not go on while the work does."""
+    return 4 if any(work.unreached or work.unconfirmed == "away" for work in stopped) else 0
 
 
 def _offer_now(console: Console, stopped: list[Stopped], names: str) -> None:
@@ -166,4 +171,4 @@ def _stop_all(console: Console, reason: str | None, *, now: bool) -> int:
     console.warn_each(dict.fromkeys(outcome.warnings))
     if not (now or console.as_json):
         _offer_now(console, outcome.stopped, "--all")
-    return 0
+    return _exit_code(outcome.stopped)

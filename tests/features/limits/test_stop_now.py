@@ -286,11 +286,11 @@ def test_a_session_on_a_machine_that_is_away_is_not_counted_as_paused(tmp_path: 
         fleet.session(laptop, repository(laptop, "near"))
         away = fleet.session(mini, repository(mini, "far"))
         mini.end()
-        said = laptop.run("stop", away.id).out
+        said = laptop.run("stop", away.id, code=4).out
         assert said.startswith(f"session {away.id[:13]} on mini is not paused yet; it pauses when mini is back\n")
-        said = laptop.run("stop", "--all", "--now").out
+        said = laptop.run("stop", "--all", "--now", code=4).out
         assert said.startswith("1 session paused; 1 on mini will pause when mini is back; no task starts on the")
-        assert [stopped["did"] for stopped in laptop.ask("stop", "--all")] == ["paused", "paused"]
+        assert [stopped["did"] for stopped in laptop.ask("stop", "--all", code=4)] == ["paused", "paused"]
         mini.up()
         until("it pauses when its machine is back", lambda: is_paused(away))
 

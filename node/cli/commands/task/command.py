@@ -16,7 +16,7 @@ from node.cli.names.any_name import with_any_name
 from node.cli.names.labels import labelled
 from node.cli.shared.tasks.several_ids import for_each_id
 from node.cli.shared.tasks.task_id import add_task_id, task_id
-from node.cli.shared.tasks.task_report import HEADS, STATES, cancel_text, details, row, state, what
+from node.cli.shared.tasks.task_report import HEADS, STATES, cancel_code, cancel_text, details, row, state, what
 from node.cli.shared.tasks.unclaimed import unclaimed_lines
 from node.cli.table import machine, print_table
 
@@ -122,7 +122,9 @@ def _cancel(arguments: argparse.Namespace, console: Console) -> int:
         return console.call(replies.CANCEL, {"task": id_})
 
     def cancel_named(named: str) -> int:
-        return console.show(with_any_name(console, "task cancel", named, cancel), _print_cancelled)
+        found = with_any_name(console, "task cancel", named, cancel)
+        console.show(found, _print_cancelled)
+        return cancel_code(found)
 
     return for_each_id(console, arguments.ids, cancel_named)
 

@@ -11,7 +11,7 @@ from node.cli.client import NodeError
 from node.cli.console import Console, shown
 from node.cli.names.any_name import with_any_name
 from node.cli.set_aside import print_set_aside
-from node.cli.shared.tasks.task_report import cancel_text
+from node.cli.shared.tasks.task_report import cancel_code, cancel_text
 
 ID_HELP = "name or id of a terminal, also as MACHINE:NAME"
 
@@ -65,7 +65,8 @@ def _kill(arguments: argparse.Namespace, console: Console) -> int:
     found = _order(console, "kill", arguments.id)
     if "terminal" in found:
         return console.show_line(found, shown(f"ended {found['title']} on {found['name']}"))
-    return console.show_line(found, shown(f"{found['task']} {cancel_text(found)}"))
+    console.show_line(found, shown(f"{found['task']} {cancel_text(found)}"))
+    return cancel_code(found)
 
 
 def _remove(arguments: argparse.Namespace, console: Console) -> int:

@@ -81,6 +81,12 @@ def state(task: replies.Task) -> str:
     return f"{word}, cancelling" if task.get("cancel_requested") and word in ("starting", "running") else word
 
 
+def cancel_code(task: replies.Task | replies.KilledTerminal) -> int:
+    """Return the exit code of a cancel: 4, as for any machine out of reach, while the work may go on."""
+    has_ended = "terminal" in task or (task["state"] in FINAL and not task.get("run_cancelled"))
+    return 0 if has_ended or task.get("cancel_confirmed") else 4
+
+
 def cancel_text(task: replies.Task | replies.KilledTerminal) -> str:
     """Say what a cancel has done so far; the text follows the task's id."""
     if task["state"] in FINAL:
