@@ -14,6 +14,7 @@ from hive.redaction.redact import redact_fields
 from mesh.base.clock import rfc3339
 from mesh.base.errors import MeshError
 from node.base import replies
+from node.sessions.show.tool_output import without_tool_output, without_written_text
 from node.web.ports import Changes
 from node.web.route import Request, Send, Stream, sse
 from node.web.tokens import Token
@@ -57,8 +58,11 @@ def view_of(row: replies.Session | None, turns: Sequence[Row], tool_output: bool
     """Build a viewer's copy of a session from a list of fields: no machine, folder, cost, sub-agent or
     other session.
     """
-    state = {name: row[name] for name in _STATE} if row else {"status": "ended"}
+    state: dict[str, Any] = {name: row[name] for name in _STATE} if row else {"status": "ended"}
     fields = (*_PART, "result") if tool_output else _PART
+    if not tool_output:
+        state |= {name: without_written_text(state[name]) for name in ("waiting_for", "doing") if state.get(name)}
+        turns = [{**turn, "parts": list(map(without_tool_output, turn["parts"]))} for turn in turns]
     shown = [
         {
             "role": turn["role"],

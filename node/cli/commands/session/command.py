@@ -63,7 +63,7 @@ def register(parser: argparse.ArgumentParser) -> None:
     export.add_argument("--format", choices=("md", "html"), help="the format, whatever the file is called")
     export.add_argument("--since", metavar="AGE|TIME", help="begin there, such as 1h or 2027-01-31T08:00")
     export.add_argument("--until", metavar="AGE|TIME", help="end there")
-    export.add_argument("--tool-output", action="store_true", help="also include what tools printed and read")
+    export.add_argument("--tool-output", action="store_true", help="also include what tools printed, read and wrote")
     export.set_defaults(act=_export)
     search = inner.add_parser("search")
     search.add_argument("text", metavar="TEXT", nargs="+", help="words from a prompt or reply, or a question")

@@ -52,7 +52,7 @@ def register(parser: argparse.ArgumentParser) -> None:
     parser.add_argument("--watch", metavar="DURATION", help=about)
     parser.add_argument("--name", metavar="NAME", help="with --watch: name of the link in share list")
     parser.add_argument(
-        "--tool-output", action="store_true", help="with --watch: also show what tools printed and read"
+        "--tool-output", action="store_true", help="with --watch: also show what tools printed, read and wrote"
     )
     parser.set_defaults(act=_share)
 

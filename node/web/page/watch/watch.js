@@ -24,7 +24,7 @@ function drawPart(part) {
   const failed = part.ok === false;
   return element(
     "details", "",
-    element("summary", failed ? "failed" : "", `${part.tool}${failed ? ` (${part.outcome ?? "failed"})` : ""} ${input[0]?.[1] ?? ""}`),
+    element("summary", failed ? "failed" : "", `${part.tool}${failed ? ` (${part.outcome ?? "failed"})` : ""} ${input[0]?.[1] ?? part.text}`),
     input.length && element("pre", "", input.map(([name, value]) => `${name}: ${value}`).join("\n")),
     part.diff && element("pre", "", ...part.diff.split("\n").map(diffLine)),
     part.result && element("pre", "", part.result),

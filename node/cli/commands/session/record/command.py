@@ -18,6 +18,7 @@ from node.cli.console import Console, age, counted, shown, size
 from node.cli.names.any_name import with_any_name
 from node.cli.names.resolve import session_named
 from node.cli.since import parse_since_ms
+from node.sessions.show.tool_output import without_tool_output
 
 SILENCE_S = 60.0
 """Longest wait for the node's next event."""
@@ -31,7 +32,9 @@ def register(parser: argparse.ArgumentParser) -> None:
     parser.add_argument("out", metavar="OUT", help="file to write; its name ends in .gif, .svg or .cast")
     parser.add_argument("--since", metavar="AGE|TIME", help="begin there, such as 1h or 2027-01-31T08:00")
     parser.add_argument("--until", metavar="AGE|TIME", help="end there")
-    parser.add_argument("--tool-output", action="store_true", help="also show the first lines that tools printed")
+    parser.add_argument(
+        "--tool-output", action="store_true", help="also show the first lines that tools printed or wrote"
+    )
     parser.set_defaults(act=_record)
 
 
@@ -59,7 +62,7 @@ def _read(
         on_event=events.append,
     )
     if parts := [event["part"] for event in events if event.get("kind") == "part"]:
-        return facts, parts if tool_output else [part | {"result": None} for part in parts]
+        return facts, parts if tool_output else list(map(without_tool_output, parts))
     raise Usage(
         "this session has nothing to show in that time; choose a longer one"
         if period
@@ -156,5 +159,5 @@ def _warn(console: Console, found: Mapping[str, Any], *, tool_output: bool) -> N
     if found.get("cut"):
         console.warn("the session is too long, and its end is left out; choose a part with --since")
     if not tool_output:
-        console.note("the output of tools is left out; to include it, add --tool-output")
+        console.note("what tools printed or wrote is left out; to include it, add --tool-output")
     console.note("recognised secrets are taken out; look at it before you share it")

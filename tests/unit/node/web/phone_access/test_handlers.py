@@ -151,7 +151,9 @@ async def test_a_link_is_to_an_own_session_for_a_short_time_and_can_be_ended(
 async def test_a_link_shows_a_person_its_one_session_without_the_output_of_tools(web: Web) -> None:
     fields = dict.fromkeys(("project", "branch", "model", "status", "since", "waiting_for", "doing", "stale"))
     rows: Any = [fields | {"agent": "claude", "session": name, "title": f"title of {name}"} for name in ("t", "s")]
-    web.replies["session.turns"] = [{"role": "agent", "at": "", "parts": [{"tool": "Read", "result": "a file"}]}]
+    web.replies["session.turns"] = [
+        {"role": "agent", "at": "", "parts": [{"tool": "Read", "text": "a", "result": "a file"}]}
+    ]
     route = WatchRoute(lambda: rows, nullcontext)  # type: ignore[arg-type]
     token = token_of("watch", way=Watched("claude", "s", "shop").subject())
     with pytest.raises(Refused, match="an agent started"):
