@@ -21,13 +21,18 @@ _OF_TOOLS = (
     # Loaded now, since a task must be able to end after the node's files were replaced.
     *(pattern for name in TASK_AGENTS for pattern in task_part(name).own_files),
     *(f"home/{name}" for name in (GATE, QUESTIONS, ".*_history", ".lesshst", ".viminfo", ".zcomp*")),
-    *(f"home/{name}" for name in (".cache", ".npm", ".cargo", ".rustup", ".config/go", "go/pkg", "Library")),
+    *(f"home/{name}" for name in (".cache", ".npm", ".cargo", ".rustup", ".config/go", "go/pkg")),
+    *(
+        f"home/Library/{name}"
+        for name in ("Caches", "Developer", "Logs", "Preferences", "Python", "pnpm", "org.swift.*")
+    ),
+    *(f"home/Library/Application Support/{name}" for name in ("go", "fnm", "pipx", "virtualenv", "com.apple.*")),
     *(f"home/{name}" for name in (".bun/install", ".bundle/cache", ".cabal/packages", ".composer/cache", ".gem/ruby")),
     *(f"home/{name}" for name in (".hex/packages", ".ivy2/cache", ".nuget/packages", ".nv", ".pub-cache", ".triton")),
-    *(f"home/.local/{name}" for name in ("lib", "state")),
+    *(f"home/.local/{name}" for name in ("lib", "state/fnm_multishells", "state/gh", "state/mise", "state/pnpm")),
     *(f"home/.local/share/{name}" for name in ("NuGet", "fnm", "gem", "mise", "pipx", "virtualenv")),
     *(f"home/{name[2:]}" for one in INSTALLERS.values() for name in one.kept if name.startswith("~/")),
-    *(f"tmp/{name}" for name in (".*", "hsperfdata_*", "jest*")),
+    *(f"tmp/{name}" for name in (".X*-lock", ".dotnet", ".org.chromium.*", "hsperfdata_*", "jest*")),
     *(f"tmp/{name}" for name in ("*-compile-cache*", "go-build*", "pytest-of-*", "tsx-*", "gather.????????")),
 )
 """Caches and state of tools and of the collect step, by their paths in a task's folder."""

@@ -7,15 +7,16 @@ import re
 import shlex
 from collections.abc import Collection, Iterable, Mapping
 from contextlib import suppress
+from pathlib import Path
 
-from mesh.base.known_secrets import holds_login, is_home_secret
+from hive.redaction.redact import contains_secret
+from mesh.base.known_secrets import REGISTRY_SETTINGS, holds_login, is_home_secret, is_secret_name
 from mesh.base.printable import escaped_exactly, first_few
 from node.base.messages.output import LeftOutput
 from node.base.messages.tasks import has_setup
+from node.base.system.files import opened_folder, read_inner
 from node.tasks.executor.mask import forms_of
-from node.tasks.state.left_output import group_files, parents
 from node.tasks.state.task import Task
-from node.tasks.worker.workspace.output import HOME_BYTES_MIN, SHARED_IN_HOME
 from node.tasks.worker.workspace_parts import OTHER_FILES
 from node.undo.output_copies import read_manifest, update_about
 from node.undo.store import list_copies
@@ -23,26 +24,45 @@ from node.undo.store import list_copies
 SECRET_BYTES_MIN = 8
 """Shortest value that counts as a secret in a file; shorter ones occur by chance."""
 HOLDS_SECRET = "a value of --env is in the saved"
+LOGIN_BYTES_MAX = 16 << 10
+LOGINS_READ_MAX = 500
+"""Size and number of the hidden files that are read to find logins; others are saved."""
+_LOGIN_NAME = re.compile(r"(?i)\.?(\w+[-_])?(token|auth|api[-_]?key|secret|password|cookies)(\.(json|ya?ml|toml|txt))?")
+_HIDDEN = ("home/.", "home/Library/", "tmp/.")
 _COPIES_NAMED_MAX = 16
 _FILES_NAMED_MAX = 3
 
 
-def logins_and_settings(sizes: Mapping[str, int]) -> set[str]:
-    """Select known files of credentials, and small hidden files and folders of the home, by paths in a task."""
-    in_home = {path.removeprefix("home/"): size for path, size in sizes.items() if path.startswith("home/.")}
-    groups = group_files(in_home, SHARED_IN_HOME)
-    small = {f"home/{os.fsdecode(group.path)}".rstrip("/") for group in groups if group.size_bytes < HOME_BYTES_MIN}
-    return {path for path in sizes if is_home_secret(path) or not small.isdisjoint((path, *parents(path)))}
+def is_known_login(path: str) -> bool:
+    """Check a path in a task for a known file of credentials, or a name of one among its hidden files."""
+    if is_home_secret(path):
+        return True
+    if not path.startswith(_HIDDEN):
+        return False
+    name = os.path.basename(path)
+    return path.removeprefix("home/") in REGISTRY_SETTINGS or is_secret_name(name) or bool(_LOGIN_NAME.fullmatch(name))
+
+
+def find_logins(folder: Path, sizes: Mapping[str, int], secrets: list[bytes]) -> set[str]:
+    """Select the credentials among a task's files: known ones, and small hidden ones with a secret. It blocks."""
+    logins = set(filter(is_known_login, sizes))
+    small = [path for path, size in sizes.items() if path.startswith(_HIDDEN) and size <= LOGIN_BYTES_MAX]
+    with opened_folder(folder) as at:
+        for path in sorted(small, key=lambda path: path.count("/"))[:LOGINS_READ_MAX]:
+            content = read_inner(at, os.fsencode(path), LOGIN_BYTES_MAX) or b""
+            if b"\0" in content:
+                continue  # A database is a result, whatever it holds.
+            if any(secret in content for secret in secrets) or contains_secret(content.decode(errors="replace")):
+                logins.add(path)
+    return logins
 
 
 def deleted_logins_note(paths: Collection[str]) -> str:
-    """Name the logins and settings that are deleted with a task's folder, those of its home by their folders."""
+    """Name the logins that are deleted with a task's folder."""
     if not paths:
         return ""
-    in_home = {path.removeprefix("home/"): 0 for path in paths if path.startswith("home/")}
-    names = [f"home/{os.fsdecode(group.path)}" for group in group_files(in_home, SHARED_IN_HOME)]
-    names += sorted(path.removeprefix("tree/") for path in paths if not path.startswith("home/"))
-    return f"deleted as a login or setting: {_some(names)}. "
+    names = sorted(path.removeprefix("tree/") for path in paths)
+    return f"deleted as a login: {_some(names)}. "
 
 
 def secret_forms(variables: Mapping[str, bytes]) -> list[bytes]:
@@ -86,8 +106,9 @@ def name_earlier_logins(store: str) -> str:
     for copy in list_copies(store):
         if copy.series and copy.path.endswith(OTHER_FILES) and not copy.is_screened:
             manifest = read_manifest(copy)
-            sizes = dict.fromkeys(manifest.get("files", ()), 0) | manifest.get("sizes", {})
-            found[copy.id] = copy, sorted(logins_and_settings(sizes), key=lambda path: not is_home_secret(path))
+            paths = {*manifest.get("files", ()), *manifest.get("sizes", ())}
+            hidden = [path for path in paths if is_home_secret(path) or path.startswith("home/.")]
+            found[copy.id] = copy, sorted(hidden, key=lambda path: (not is_home_secret(path), path))
     with_files = [id_ for id_, (_, paths) in found.items() if paths]
     with_files.sort(key=lambda id_: not is_home_secret(found[id_][1][0]))
     for id_ in found.keys() - set(with_files[_COPIES_NAMED_MAX:]):

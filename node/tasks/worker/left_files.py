@@ -1,8 +1,8 @@
 """Sets aside the files that a task wrote and its result lacks, before the task's folders are deleted.
 
 Those of the tree become one copy, from which ``apply --artifact`` fetches them; a kept workspace does that itself.
-Those outside the tree and those that look secret become another, which never leaves the worker. A run's logins and
-the settings in its home are not saved, but named, and so are single links.
+Those outside the tree and those that look secret become another, which never leaves the worker. A run's logins are
+not saved, but named, and so are single links.
 """
 
 from __future__ import annotations
@@ -34,7 +34,7 @@ from node.tasks.state.task import Task
 from node.tasks.worker.collect_script import RESULT_INDEX, STATUS, STATUS_BYTES_MAX, ignored_in
 from node.tasks.worker.home_files import find_home_files
 from node.tasks.worker.job import start_folder
-from node.tasks.worker.kept_secrets import HOLDS_SECRET, deleted_logins_note, in_copy_note, logins_and_settings
+from node.tasks.worker.kept_secrets import HOLDS_SECRET, deleted_logins_note, find_logins, in_copy_note
 from node.tasks.worker.listed_paths import delete_paths, files_with, find_states, move_files, with_whole_folders
 from node.tasks.worker.setup_cache import read_made
 from node.tasks.worker.uncollected import MARK, is_kept, list_ignored, tracked_files
@@ -83,7 +83,7 @@ async def keep_left_files(
         for name in await run_sync(secret_paths, list(inside)):
             outside[f"tree/{name}"] = inside.pop(name)
         if not spec.agent:
-            note += _drop_logins(outside)
+            note += await run_sync(_drop_logins, folder, outside, secrets or [])
         in_tree = await run_sync(files_with, folder / "tree", sizes_since(inside), secrets or [])
         beside = await run_sync(files_with, folder, sizes_since(outside), secrets or [])
         set_aside = partial(_set_aside, context, task, event)
@@ -115,9 +115,9 @@ async def keep_left_files(
     return replace(event, left=None if left == NOTHING_LEFT else left, note=note + event.note)
 
 
-def _drop_logins(found: Found) -> str:
-    """Take a run's logins and settings off the files to save, and return the note that names them."""
-    logins = logins_and_settings(sizes_since(found))
+def _drop_logins(folder: Path, found: Found, secrets: list[bytes]) -> str:
+    """Take a run's logins off the files to save, and return the note that names them."""
+    logins = find_logins(folder, sizes_since(found), secrets)
     for name in logins:
         del found[name]
     return deleted_logins_note(logins)

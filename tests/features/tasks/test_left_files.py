@@ -87,8 +87,8 @@ def test_data_of_programs_and_links_do_not_go_in_silence(pair: Pair, options: tu
     script = "cd ~; mkdir -p .local/share; ln -s a latest; cd .local/share; mkdir big small uv; "
     script += "seq 900000 | tee big/runs.db > uv/cache; echo 1 > small/notes"
     said = pair.run(script, *options)["detail"]
-    assert pair.saved_files(pair.mini) == ["home/.local/share/big/runs.db"]
-    assert ("~/.local/share/small/" in said, "link: home/latest" in said, "uv" in said) == (True, True, False)
+    assert pair.saved_files(pair.mini) == ["home/.local/share/big/runs.db", "home/.local/share/small/notes"]
+    assert ("login" in said, "link: home/latest" in said, "uv" in said) == (False, True, False)
 
 
 def test_a_link_in_the_tree_is_saved_or_named(pair: Pair):

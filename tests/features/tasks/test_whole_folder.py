@@ -287,14 +287,15 @@ def test_the_logins_that_a_run_wrote_are_deleted_and_named(person: Person):
     script = "mkdir -p ~/.ssh ~/.pulumi/stacks ~/.cache/x; cd; echo 1 | tee .ssh/deploy .pulumi/stacks/prod .cache/x/y"
     lines = [line for line in person.sh(top, script).err.splitlines() if "login" in line]
     assert len(lines) == 1
-    assert "deleted as a login or setting: ~/.pulumi/, ~/.ssh/" in lines[0]
+    assert "deleted as a login: ~/.ssh/deploy" in lines[0]
+    assert list(person.mini.home.glob("undo/**/.pulumi/stacks/prod"))
     assert ".cache" not in lines[0]
     assert not list(person.mini.home.glob("undo/**/deploy"))
     assert "login" not in person.sh(top, "mkdir -p ~/.cache/x; echo 1 >~/.cache/x/y").err
 
     person.is_typing = False
     top = person.project("script-keys", {}, ".npmrc")
-    assert "deleted as a login or setting: .npmrc" in person.sh(top, "echo token >.npmrc").err
+    assert "deleted as a login: .npmrc" in person.sh(top, "echo token >.npmrc").err
 
 
 def test_no_fetch_gives_a_later_runs_file_without_a_word(person: Person, tmp_path: Path):

@@ -50,8 +50,15 @@ async def test_a_tree_stays_if_its_result_lacks_something(worker: Worker, left: 
 async def test_files_outside_the_result_are_saved_before_the_folder_goes_but_no_login(worker: Worker):
     task = worker.task(files=SHOP)
     more = {"home/notes.txt": "notes", "tree/out/.env": "KEY=1", "home/.netrc": "password x"}
+    hidden = {
+        "home/.local/share/app/results.db": "\0password=Zx81kqpLm4",
+        "home/.local/state/app/runs": '{"tokens": 9}',
+    }
+    hidden |= {"tmp/.scores": "0.93", "home/Library/Application Support/app/runs": "1"}
+    logins = {"home/.config/app/config.yml": "token: ghp_" + "aB3" * 12, "tmp/.token": "ghp_" + "aB3" * 12}
+    more |= hidden | logins | {"home/.config/app/access_token": "x", "home/Library/Caches/a": "x"}
     await worker.run(task, lambda folder: write(folder, WORK | more))
-    assert worker.saved() == {"out/model.bin": "trained", "home/notes.txt": "notes", "tree/out/.env": "KEY=1"}
+    assert worker.saved() == {"out/model.bin": "trained", "home/notes.txt": "notes", "tree/out/.env": "KEY=1"} | hidden
     assert not {"tree", "home"} & set(os.listdir(worker.folder(task)))
 
 
