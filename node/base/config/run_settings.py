@@ -13,6 +13,7 @@ from node.base.peers.rights import RightSettings
 
 TIMEOUT_S = 14_400
 CPU_S = 86_400
+DISK_BYTES_MAX = 20 << 30
 """The limits of agents and other people where the owner has set none."""
 
 
@@ -36,7 +37,7 @@ class RunSettings:
         memory_bytes_max: Memory of all processes of one task together; 0 for three quarters of this machine's memory.
         processes_max: Processes and threads of one task.
         files_max: Open files of each process.
-        disk_bytes_max: Size of everything that one task writes.
+        disk_bytes_max: Size of everything that one task writes; 0 if the person has set no limit.
         network: Network in a sandbox: ``on`` (a proxy to public addresses), ``off``, or ``host``.
         network_allow: Non-public hosts that the proxy may connect to.
         closed_ports: Ports of this node, to which the proxy never connects.
@@ -82,7 +83,7 @@ class RunSettings:
     memory_bytes_max: int = 0
     processes_max: int = 4_096
     files_max: int = 65_536
-    disk_bytes_max: int = 20 << 30
+    disk_bytes_max: int = 0
     network: str = "on"
     network_allow: tuple[str, ...] = ()
     closed_ports: tuple[int, ...] = ()

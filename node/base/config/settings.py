@@ -292,9 +292,9 @@ SETTINGS: tuple[Setting, ...] = (
     Setting(
         "tasks.disk_bytes_max",
         "number",
-        20 * _GIB,
-        "Bytes that one task may write; also the largest size of one file.",
-        16 << 20,
+        0,
+        "Bytes that one task may write; 0 is no limit for your own runs, and 20 GiB for others.",
+        0,
         16 << 40,
     ),
     Setting(

@@ -90,6 +90,7 @@ class JobSpec:
         memory_bytes_max: Memory of all its processes together; 0 for no limit.
         processes_max: Processes and threads; 0 for no limit.
         disk_bytes_max: Size of everything the task writes; 0 for no limit.
+        short_disk_bytes: If not 0, that limit holds only while the disk has less than this free.
         stdin: Input of the command, at most 60 KiB and without NUL.
         takes_input: The command gets its input from the requester while it runs.
         before: Step that runs first, with its output in the same log; if it fails, the command does not run.
@@ -115,6 +116,7 @@ class JobSpec:
     memory_bytes_max: int = 0
     processes_max: int = 0
     disk_bytes_max: int = 0
+    short_disk_bytes: int = 0
     stdin: bytes = b""
     takes_input: bool = False
     before: JobStep | None = None

@@ -41,15 +41,23 @@ class ProcessLimits:
         processes_max: Processes and threads; 0 for no limit.
         disk_bytes_max: Size of everything the task writes; 0 for no limit.
         now_s: Present time of a monotonic clock, in seconds.
+        short_disk_bytes: If not 0, the disk limit holds only while less than this is free.
     """
 
     def __init__(
-        self, folder: int, memory_bytes_max: int, processes_max: int, disk_bytes_max: int, now_s: float
+        self,
+        folder: int,
+        memory_bytes_max: int,
+        processes_max: int,
+        disk_bytes_max: int,
+        now_s: float,
+        short_disk_bytes: int = 0,
     ) -> None:
         self._folder = folder
         self._memory_bytes_max = memory_bytes_max
         self._processes_max = processes_max
         self._disk_bytes_max = disk_bytes_max
+        self._short_disk_bytes = short_disk_bytes
         self._scan_s = now_s + SCAN_S
         self._fewest = count_threads()
         self._walk: Iterator[int] | None = None
@@ -71,6 +79,8 @@ class ProcessLimits:
             over = self._scan(root)
             if over:
                 return over
+        if self._short_disk_bytes and not _is_short(self._folder, self._short_disk_bytes):
+            return ""
         return "disk" if self._disk_bytes_max and self._walk_on(now_s, clock) else ""
 
     def _should_scan(self, now_s: float) -> bool:
@@ -125,6 +135,15 @@ def count_threads() -> int:
         return int(_first_bytes("/proc/loadavg").split()[3].split(b"/")[1])
     except (IndexError, ValueError):
         return 0
+
+
+def _is_short(folder: int, free_bytes_min: int) -> bool:
+    """Return whether a folder's disk is known to have less free space than some amount."""
+    try:
+        disk = os.statvfs(folder)
+    except OSError:
+        return False
+    return disk.f_blocks > 0 and disk.f_bavail * disk.f_frsize < free_bytes_min
 
 
 def _used_bytes() -> int:

@@ -101,7 +101,9 @@ class Executor:
         self._collector: ProcessTree | None = None
         self._result = -1
         self._exit = self._reserve_exit()
-        self._limits = ProcessLimits(folder, job.memory_bytes_max, job.processes_max, job.disk_bytes_max, now_s())
+        self._limits = ProcessLimits(
+            folder, job.memory_bytes_max, job.processes_max, job.disk_bytes_max, now_s(), job.short_disk_bytes
+        )
 
     def _reserve_exit(self) -> int:
         """Reserve disk space for the exit status at the start, so that it can be written even if the task fills the
@@ -217,7 +219,9 @@ class Executor:
             return None
         # A command is ended some time after it exceeded the limit, and storing its changes takes up to their size twice
         # more.
-        limits = ProcessLimits(self._folder, job.memory_bytes_max, job.processes_max, 4 * job.disk_bytes_max, now_s())
+        limits = ProcessLimits(
+            self._folder, job.memory_bytes_max, job.processes_max, 4 * job.disk_bytes_max, now_s(), job.short_disk_bytes
+        )
         collector = ProcessTree(
             job.after, job.limits, control, limits, job.term_s, 0, lambda stream, data: None, lambda: None
         )

@@ -391,7 +391,7 @@ _ENDED_BY_WORKER = {
 _LIMITS_EXCEEDED = {
     "over_memory": "the task used more memory than that machine allows (tasks.memory_bytes_max there)",
     "over_processes": "the task had more processes and threads than that machine allows (tasks.processes_max there)",
-    "over_disk": "the task used more disk space than that machine allows (tasks.disk_bytes_max there)",
+    "over_disk": "the task used more disk space than that machine can spare or allows (tasks.disk_bytes_max there)",
 }
 _KERNEL_LIMITS = {
     152: ("cpu", "the kernel ended the command because it exceeded its processor time (tasks.cpu_s there). "),

@@ -16,7 +16,7 @@ from mesh.base.printable import escaped_exactly
 from node.base.agents.catalog import GATE, QUESTIONS
 from node.base.agents.prompt_text import Author, prompt_for
 from node.base.agents.registry import get_agent
-from node.base.config.run_settings import RunSettings
+from node.base.config.run_settings import DISK_BYTES_MAX, RunSettings
 from node.base.config.sandbox_paths import is_below
 from node.base.config.task_environment import task_environment
 from node.base.messages.tasks import KIND_INPUT, KIND_RUN, KIND_TTY, NO_LIMIT_S, has_result, has_setup, program_words
@@ -68,6 +68,8 @@ _SETUP_MAY_HAVE_FAILED = (
 )
 
 
+SHORT_DISK_BYTES = 1_000_000_000
+"""Free space below which a person's own run is ended, if it is larger than other tasks may be."""
 _ISOLATED = (
     "You work in a sandbox on another machine. It lacks your user's home folder, local services and git-ignored "
     "files such as .env, unless they gave them to this task. If something fails for that reason, ask for it or say "
@@ -205,9 +207,7 @@ def build_job_spec(
         notice="".join(f"hivemesh: {note}\n" for note in notes).encode(),
     )
     job = with_hidden_login(context, task, job)
-    if context.is_persons(task) and task.spec.agent is None:
-        settings = dataclasses.replace(settings, cpu_s=settings.own_cpu_s)
-    return job if task.spec.access.as_me else _with_limits(job, settings, is_mine=context.is_mine(task.key.requester))
+    return job if task.spec.access.as_me else _with_limits(context, task, job)
 
 
 def _place_notes(
@@ -237,20 +237,27 @@ def _with_home(argv: tuple[bytes, ...], home: str) -> tuple[bytes, ...]:
     return (*argv[:at], os.fsencode(home) + argv[at][1:], *argv[at + 1 :])
 
 
-def _with_limits(job: JobSpec, settings: RunSettings, *, is_mine: bool) -> JobSpec:
+def _with_limits(context: TaskContext, task: Task, job: JobSpec) -> JobSpec:
+    settings = context.settings
+    is_persons_run = context.is_persons(task) and task.spec.agent is None
+    if is_persons_run:
+        settings = dataclasses.replace(settings, cpu_s=settings.own_cpu_s)
     memory_bytes_max = settings.memory_bytes_max or os.sysconf("SC_PAGE_SIZE") * os.sysconf("SC_PHYS_PAGES") * 3 // 4
     limits = kernel_limits(settings, memory_bytes_max, count_threads())
-    if is_mine:
+    if context.is_mine(task.key.requester):
         # It counts reserved addresses, of which sanitizers take terabytes. The executor measures the real memory.
         del limits["data"]
     if limits["cpu"] == NO_LIMIT_S:
         del limits["cpu"]
+    if is_persons_run and not settings.disk_bytes_max:
+        del limits["fsize"]
+        job = dataclasses.replace(job, short_disk_bytes=SHORT_DISK_BYTES)
     return dataclasses.replace(
         job,
         limits=limits,
         memory_bytes_max=memory_bytes_max,
         processes_max=settings.processes_max,
-        disk_bytes_max=settings.disk_bytes_max,
+        disk_bytes_max=settings.disk_bytes_max or DISK_BYTES_MAX,
     )
 
 
@@ -453,7 +460,7 @@ def build_setup_step(context: TaskContext, task: Task, setup: SetupState, env: M
     words = setup_command(
         project.keep if setup.entry else (),
         "" if setup.ready else kept,
-        settings.disk_bytes_max // 4,
+        (settings.disk_bytes_max or DISK_BYTES_MAX) // 4,
         setup.again or project.installs,
         may_fail=_setup_may_fail(task),
         # A check shares its home with its setup, so it may pass where a step's agent cannot work.
@@ -480,7 +487,7 @@ def kernel_limits(settings: RunSettings, memory_bytes_max: int, threads: int) ->
         "core": 0,
         "cpu": settings.cpu_s,
         "data": memory_bytes_max,
-        "fsize": settings.disk_bytes_max,
+        "fsize": settings.disk_bytes_max or DISK_BYTES_MAX,
         "nofile": settings.files_max,
         "nproc": threads + settings.processes_max,
     }

@@ -39,7 +39,7 @@ from mesh.base.names import base32
 from mesh.base.printable import escaped_exactly
 from mesh.base.text import decode
 from node.base.config.project_names import names_of
-from node.base.config.run_settings import RunSettings
+from node.base.config.run_settings import DISK_BYTES_MAX, RunSettings
 from node.base.config.sandbox_paths import is_below
 from node.base.git.command import GitFailed
 from node.base.git.snapshot import LISTED_BYTES_MAX, explain
@@ -556,7 +556,7 @@ def carry_files(settings: RunSettings, project: str, identity: str, tree: int) -
         except OSError:
             pass  # The copy fails with the reason.
         try:
-            copy_whole(folder / name, tree, name, settings.disk_bytes_max)
+            copy_whole(folder / name, tree, name, settings.disk_bytes_max or DISK_BYTES_MAX)
         except FileExistsError:
             continue
         except OSError as error:

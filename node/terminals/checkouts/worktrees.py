@@ -19,7 +19,7 @@ import trio
 
 from mesh.base.disk import sync_to_disk
 from mesh.base.errors import MeshError, OurFault, Refused, Usage
-from node.base.config.run_settings import RunSettings
+from node.base.config.run_settings import DISK_BYTES_MAX, RunSettings
 from node.base.git.command import GitFailed, last_line
 from node.base.messages.tasks import SETUP_PATH
 from node.base.projects.identity import identify
@@ -216,7 +216,7 @@ class Worktrees:
         tree, settings = WorkTree(str(path)), self._settings()
         if not self._link(path).is_symlink() or read_start(f"{tree.git_dir}/{PENDING}", 0) is None:
             return ()
-        return prepare_prefix(tree, self._caches, settings.keep, settings.disk_bytes_max // 4)
+        return prepare_prefix(tree, self._caches, settings.keep, (settings.disk_bytes_max or DISK_BYTES_MAX) // 4)
 
     def paths(self) -> list[Path]:
         """List the work trees that exist."""

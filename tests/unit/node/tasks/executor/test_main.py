@@ -11,6 +11,7 @@ from typing import Any
 
 import pytest
 
+from node.base.system.files import opened_folder
 from node.base.system.open_at import open_folder
 from node.tasks.cluster import batch
 from node.tasks.executor import limits, process_tree
@@ -89,6 +90,14 @@ def test_a_command_is_killed_when_it_has_written_too_much(folder: Path, monkeypa
     (folder / "tree/large").write_bytes(os.urandom(1 << 16))
     found = run(folder, SLOW, disk_bytes_max=1)
     assert (found.outcome, found.status) == ("over_disk", -signal.SIGKILL)
+
+
+def test_a_large_run_of_a_person_is_killed_only_on_a_short_disk(folder: Path, monkeypatch: pytest.MonkeyPatch):
+    monkeypatch.setattr(limits, "WALK_S", 0)
+    (folder / "tree/large").write_bytes(os.urandom(1 << 16))
+    with opened_folder(folder) as at:
+        for short_disk_bytes, expected in ((1, ""), (1 << 60, "disk")):
+            assert limits.ProcessLimits(at, 0, 0, 1, 0, short_disk_bytes).exceeded(0, 1, float) == expected
 
 
 def test_a_cluster_s_job_that_can_see_the_gateway_s_keys_runs_nothing(folder: Path):

@@ -88,6 +88,18 @@ def test_a_task_has_the_limits_of_the_settings_and_of_the_policy(worker: Worker)
     assert job.sandbox.egress is None
 
 
+def test_only_a_short_disk_or_a_set_limit_ends_a_persons_run(worker: Worker):
+    worker.use_sandbox()
+    own = job_of(worker, worker.task())
+    assert (own.short_disk_bytes, "fsize" in own.limits) == (10**9, False)
+    for task in (worker.task(worker.stranger), replace(worker.task(), agent_depth=1)):
+        job = job_of(worker, task)
+        assert (job.short_disk_bytes, job.disk_bytes_max, job.limits["fsize"]) == (0, 20 << 30, 20 << 30)
+    worker.set(disk_bytes_max=20 << 30)
+    own = job_of(worker, worker.task())
+    assert (own.short_disk_bytes, own.limits["fsize"]) == (0, 20 << 30)
+
+
 def test_a_steps_proxy_leads_only_to_package_sources_and_the_collect_step_has_none(worker: Worker):
     worker.use_sandbox()
     worker.set(closed_ports=(9847,))
