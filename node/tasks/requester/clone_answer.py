@@ -19,7 +19,7 @@ from mesh.base.errors import MeshError
 from mesh.base.names import TaskId, base32
 from node.base.config.sandbox_paths import is_below
 from node.base.git.repository import Repository
-from node.tasks.requester.ignored_secrets import is_log
+from node.tasks.requester.private_files import is_log
 from node.tasks.state.context import TaskContext
 from node.tasks.state.store import TaskStore
 from node.tasks.state.task import REQUESTED, Key

@@ -15,7 +15,7 @@ from mesh.base.recent import put_newest
 from node.base.git.repository import Repository
 from node.tasks.requester.clone_answer import first_named
 from node.tasks.requester.ignored_here import settings_first
-from node.tasks.requester.ignored_secrets import is_log
+from node.tasks.requester.private_files import is_log
 from node.tasks.requester.whole_folder import (
     BOUND,
     DECLINED,

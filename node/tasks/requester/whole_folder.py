@@ -18,7 +18,7 @@ from node.base.git.tree_check import BadTree, case_clashes, check_path, is_git_n
 from node.base.messages.extra_files import EMPTY_MARK, MACHINE_BOUND, stored_path
 from node.base.system.files import read_plain
 from node.tasks.requester.archive_members import is_archive
-from node.tasks.requester.ignored_secrets import DATABASE_MARKS, has_private_content, has_private_name, is_trace
+from node.tasks.requester.private_files import DATABASE_MARKS, Origin, Private, has_private_name, is_private_path, judge
 from node.tasks.requester.tracked_files import TrackedFiles, read_once
 from node.tasks.requester.withheld_copies import COPY, NAMESAKE, SECRET, UNSEARCHED, VALUE, Finding, WithheldFiles
 from node.tasks.state.builds import is_configured_build
@@ -111,6 +111,13 @@ class WholeFolder:
 def is_build_output(path: str) -> bool:
     """Check the name of an ignored file, or of a folder with a final slash."""
     return (is_named_like_output(path) or _OF_BUILD.search(path) is not None) and _NO_BUILD.search(path) is None
+
+
+def ignored_origin(path: str, *, in_build: bool) -> Origin:
+    """Tell the judge where an ignored file stands."""
+    if is_build_output(path):
+        return Origin.BUILT
+    return Origin.IN_BUILD if in_build else Origin.IGNORED
 
 
 def is_build_folder(top: Path | str, root: str) -> bool:
@@ -372,21 +379,17 @@ def _judge(place: str, size_bytes: int, path: str, mode: int, in_build: bool) ->
         return _Verdict(None)
     if stat.S_ISLNK(mode) and name in (*TOOL_FOLDERS, *MACHINE_BOUND, "venv"):
         return _Verdict(INSTALLED)
-    is_built = is_build_output(path)
-    above = () if is_built else parents(path)
-    is_folder = stat.S_ISLNK(mode) and os.path.isdir(place)
-    if has_private_name(path, is_folder=is_folder) or any(has_private_name(one, is_folder=True) for one in above):
+    origin = ignored_origin(path, in_build=in_build)
+    if is_private_path(path, origin, is_folder=stat.S_ISLNK(mode) and os.path.isdir(place)):
         return _Verdict(SECRET, is_by_name=True)
     if stat.S_ISLNK(mode):
         return _Verdict(_PLAIN)
     content = read_plain(place, size_bytes)
     if content is None:
         return _Verdict(UNREADABLE)
-    is_built = is_built or "vendor" in path.split("/")
-    if has_private_content(name, content, is_built=is_built):
-        return _Verdict(SECRET, is_generated=_GENERATED_MARK.search(content, 0, 1024) is not None)
-    if not (is_built or in_build) and (is_archive(content) or is_trace(name, content)):
-        return _Verdict(SECRET)
+    if private := judge(path, content, origin):
+        is_generated = private is Private.BY_CONTENT and _GENERATED_MARK.search(content, 0, 1024) is not None
+        return _Verdict(SECRET, is_generated=is_generated)
     if content.startswith(_NATIVE_STARTS) and not name.endswith(".class"):
         return _Verdict(_NATIVE)
     return _Verdict(_PLAIN, is_archive=is_archive(content))

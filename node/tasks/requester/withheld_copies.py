@@ -21,7 +21,7 @@ from node.base.pieces import PieceSearch
 from node.base.system.files import read_plain
 from node.tasks.requester.archive_members import unpack_untrusted
 from node.tasks.requester.ignored_here import SETTINGS_FORMATS
-from node.tasks.requester.ignored_secrets import SETTINGS_BYTES_MAX, has_private_name, is_log
+from node.tasks.requester.private_files import SETTINGS_BYTES_MAX, has_private_name, is_log
 from node.tasks.requester.tracked_files import VERDICTS_MAX, TrackedFiles, blob_id, read_blob_id, read_once, version_of
 from node.tasks.state.left_output import parents
 from node.undo.build_output import TOOL_FOLDERS
