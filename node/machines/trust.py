@@ -171,6 +171,8 @@ class TrustHandlers:
         if is_allowed:
             await self.apply(machine, {"sessions": "yes"}, {})
         else:
+            if machine.node not in self.live.recipients():  # Else a clone's answer from its trusted time would count.
+                await self.live.note_recipient(machine.node, False)
             await self.apply(machine, {}, dict.fromkeys(self.inherited(machine), "yes"))
             await self.set_trusted(machine.node, ())
         await self.mark_decided(machine.node)

@@ -296,6 +296,7 @@ class FleetLife:
         if host is None:
             return lambda: None
         shop, mark = guest.user / "shop", f"work{next(self._numbers)}"
+        guest.let_receive(host)
         terminal = guest.ask("terminal", "new", host.name, cwd=shop)["terminal"]
         enter(host, terminal, f"echo {mark} > typed.txt; echo $((6 * 7))=")
         wait_for(host, terminal, "42=")
@@ -485,6 +486,7 @@ class FleetLife:
         if self._tried.get((host, guest)) == self._has_shell(host, guest):
             return
         self._tried[host, guest] = self._has_shell(host, guest)
+        guest.let_receive(host)
         for options in ((), ("--as-me",)):
             task = guest.ask("run", host.id, "--detach", *options, "--", "true")["task"]
             [state] = until(

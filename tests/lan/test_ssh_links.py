@@ -61,6 +61,7 @@ def cluster(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Cluster]:
         box.up("--runs", "mine")
         added = laptop.up().run("invite", "--ssh", "login-node", timeout_s=WAIT_S, **ssh.agent)
         assert "connected to box through ssh://login-node" in added.err
+        laptop.run("machine", "trust", "box", "--receives", "yes")
         yield Cluster(laptop, jump, box, ssh)
 
 

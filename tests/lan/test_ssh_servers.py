@@ -31,6 +31,7 @@ def test_a_public_server_is_added_and_needs_no_ssh_afterwards(tmp_path: Path) ->
         added = laptop.up().run("invite", "--ssh", server.address, timeout_s=WAIT_S, **ssh.agent)
         assert f"connected to server at {server.address}:{PORT}" in added.err
         assert laptop.ask("machine", "connect") == laptop.ask("invite", "list") == []
+        laptop.run("machine", "trust", "server", "--receives", "yes")
         assert laptop.run("run", "server", "--", "echo", "hi", cwd=repository(laptop)).out == "hi\n"
 
 

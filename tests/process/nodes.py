@@ -304,6 +304,11 @@ class Node:
         self.network.secrets.add(invite["link"])
         return invite
 
+    def let_receive(self, other: Node) -> None:
+        """Let a member that got no yes receive this machine's work. A release or a mere worker needs no answer."""
+        ran = self.run("--json", "machine", "trust", other.id, "--receives", "yes", code=None)
+        assert ran.code in (0, 2) or json.loads(ran.out)["error"]["reason"] == "role", ran.out
+
     def ask(self, *words: str, code: int = 0, cwd: Path | None = None, stdin: str = "", **environ: str) -> Any:
         """Run a command with ``--json`` and read its one document; secrets in it are remembered.
 

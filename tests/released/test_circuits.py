@@ -23,6 +23,7 @@ def test_with_a_released_machine_a_circuit_stays(tmp_path: Path, wheel: Path, ol
         until("a circuit", lambda: laptop.link_to(mini) == mini.link_to(laptop) == "circuit", 90)
         if old == "vps":
             mini.run("machine", "trust", "laptop", "--must-ask", "no")  # The released invite could give no trust.
+            laptop.let_receive(mini)
             ran = laptop.run("run", "mini", "--no-tree", "--", "head", "-c", "1500000", "/dev/zero")
             assert len(ran.out) == 1_500_000
         assert mini.link_to(laptop) == "circuit"

@@ -87,6 +87,7 @@ def test_agents_a_task_and_a_job_work_side_by_side_and_no_denied_command_runs(tm
             upgraded = f"hivemesh {VERSION}"
             until("they are linked again", lambda: laptop.sees(mini) and mini.sees(laptop))
             until("the laptop knows of the upgrade", lambda: laptop.peer(mini)["version"].startswith(upgraded))
+            laptop.let_receive(mini)
 
             plan = laptop.user / "tasks.toml"
             plan.write_text(

@@ -38,6 +38,7 @@ def test_its_work_is_applied_and_continued_after_the_update(tmp_path: Path) -> N
         restart_updated(mini, "--runs", "mine")
         restart_updated(laptop)
         until("they are linked", lambda: laptop.sees(mini))
+        laptop.let_receive(mini)
         laptop.run("run", "mini", "--", "true", cwd=top)
         laptop.run("apply", "old", cwd=top)
         assert (top / "before").exists()

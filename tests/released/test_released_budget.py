@@ -91,6 +91,7 @@ def test_copies_of_0_5_0_restore_and_its_saved_output_outlasts_a_later_run(tmp_p
         assert [row["id"] for row in mini.ask("undo", "--all")] == [row["id"] for row in before]
         restart_updated(laptop)
         until("they are linked", lambda: laptop.sees(mini))
+        laptop.let_receive(mini)
         third, second, _ = (row["task"] for row in laptop.ask("task", "list", "--all"))
         [saved] = laptop.ask("run", "mini", "--fresh", "--yes", "--", "true", cwd=built)["output_set_aside"]
         assert saved["id"] in [row["id"] for row in before]

@@ -27,6 +27,7 @@ def test_carried_files_and_lessons_outlast_the_update_and_a_namesake_gets_neithe
 
         assert gets(client) == (True, True)
         restart_updated(laptop)
+        laptop.let_receive(mini)
         laptop.run("lesson", "add", "Prices are cents.", "--project", "api", cwd=client)
         until("the old version reads a lesson with a repository", lambda: "cents" in str(operate(mini, "hive.lessons")))
         laptop.run("rule", "add", "--everywhere", 'deny project=api command="touch *"', cwd=client)

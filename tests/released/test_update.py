@@ -417,6 +417,7 @@ def test_a_released_version_is_updated_over_the_link(tmp_path: Path, wheel: Path
             until("the old machine has finished it", lambda: mini.ask("task", "show", meanwhile)["state"] == "done")
             laptop.program, laptop.environ = PROGRAM, environ
             until("they are linked", partial(laptop.up().sees, mini))
+            laptop.let_receive(mini)
             queued = laptop.ask("run", "mini", "--no-tree", "--detach", "--", "echo", "late")["task"]
             update = threads.submit(laptop.run, "--json", "machine", "update", "mini", timeout_s=WAIT_S)
             while wait([update], timeout=0.5).not_done:

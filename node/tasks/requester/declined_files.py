@@ -24,7 +24,6 @@ from node.tasks.requester.clone_answer import CloneAnswer, load_answer
 from node.tasks.requester.file_rule import covers, waits_with_declined_option
 from node.tasks.requester.folder_search import search_folder
 from node.tasks.requester.ignored_here import list_files, list_ignored
-from node.tasks.requester.recipients import origin_of, require_recipient
 from node.tasks.requester.send_pack import sent_tree
 from node.tasks.requester.tracked_files import read_blob_id, read_once, tracked_lister
 from node.tasks.requester.whole_folder import FOLDER_BYTES_MAX, find_withheld, mark_of
@@ -38,8 +37,6 @@ _refusal = partial(Refused, reason=DECLINED, hint="start a new task")
 
 async def check_files(context: TaskContext, task: Task, worker: NodeId, *, needs_clone: bool = True) -> None:
     """Raise Refused unless the present answer lets all files of a task go to a machine."""
-    if task.spec.tree or task.spec.terminal is None:  # A terminal without a copy gets only what the person types.
-        await require_recipient(context, worker, origin_of(task))
     extra = task.spec.extra_files
     if not task.origin or (extra and extra.is_plain_folder):
         return

@@ -82,6 +82,18 @@ async def require_recipient(
         raise question.as_refusal()
 
 
+async def check_waiting_task(context: TaskContext, task: Task) -> None:
+    """Raise Refused if a task that has not started may no longer go to its machine.
+
+    A task that an earlier version acknowledged for a named machine, or has sent already, is ended only by a no.
+    """
+    if task.spec.terminal is not None and task.spec.tree is None:  # It gets only what the person types.
+        return
+    is_unasked = task.state == "queued" and (task.any_machine is not None or task.spec.step is not None)
+    if is_unasked or context.settings.recipients.get(task.worker) is False:
+        await require_recipient(context, task.worker, origin_of(task))
+
+
 def _question(context: TaskContext, member: Member) -> Question:
     here = context.directory.me.name
     return Question(

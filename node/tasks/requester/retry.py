@@ -19,6 +19,7 @@ from node.tasks.requester.agent_config import with_earlier_config
 from node.tasks.requester.agent_limits import limited_task
 from node.tasks.requester.declined_files import check_files
 from node.tasks.requester.placement import Placement
+from node.tasks.requester.recipients import origin_of, require_recipient
 from node.tasks.requester.send_pack import sent_tree
 from node.tasks.requester.submit import TaskSubmitter, make_folder
 from node.tasks.requester.tracker import TaskTracker
@@ -88,6 +89,7 @@ async def retry_task(
         _check(context, tracker, task, env)
         worker = await _worker_of_retry(context, placement, task)
         submitter.check_can_submit(worker, task.spec.cluster)
+        await require_recipient(context, worker, origin_of(task))
         await check_files(context, task, worker)
         async with (
             removed_on_failure(context.folder_of(fresh_key)),

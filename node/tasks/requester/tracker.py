@@ -55,7 +55,7 @@ from node.tasks.executor.output_log import LogWriter
 from node.tasks.requester.declined_files import check_files
 from node.tasks.requester.import_result import import_with_artifacts
 from node.tasks.requester.receive_output import OutputReceiver, ResultDownload
-from node.tasks.requester.recipients import NOT_TRUSTED
+from node.tasks.requester.recipients import NOT_TRUSTED, check_waiting_task
 from node.tasks.requester.send_env import send_env
 from node.tasks.requester.send_pack import PackSender
 from node.tasks.requester.shared_channel import SharedChannels
@@ -269,6 +269,7 @@ class TaskTracker:
             return False
         mark_checked = self._context.space.begin_check(task.key)
         try:
+            await check_waiting_task(self._context, task)
             await check_files(self._context, task, task.worker, needs_clone=needs_clone)
         except Refused as refusal:
             way_on = refusal.hint if refusal.reason == NOT_TRUSTED else "start the task again"

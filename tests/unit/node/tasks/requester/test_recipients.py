@@ -96,6 +96,19 @@ async def test_a_no_ends_the_tasks_that_wait_but_no_plain_terminal(desk: Desk):
     assert not desk.stored(terminal).cancel_asked
 
 
+async def test_of_the_tasks_from_before_the_rule_only_the_unasked_ones_end(desk: Desk):
+    named = await desk.add("queued", worker=desk.box.node)
+    sent = await desk.add("accepted", worker=desk.box.node, any_machine=ANY)
+    unasked = await desk.add("queued", worker=desk.box.node, any_machine=ANY)
+    assert [await desk.tasks.tracker.refuse_if_declined(task) for task in (named, sent, unasked)] == [
+        False,
+        False,
+        True,
+    ]
+    with refused(NOT_TRUSTED):
+        await desk.tasks.retry((await desk.add("failed", worker=desk.box.node)).key, {})
+
+
 async def test_only_a_person_who_may_give_lasting_answers_can_say_yes(desk: Desk):
     async def note(node: NodeId, is_agreed: bool) -> None:
         noted.append(is_agreed)

@@ -191,9 +191,9 @@ async def test_a_session_moves_to_no_machine_that_may_not_receive_work(mini: Mac
         mini.settings = replace(mini.settings, recipients={LAPTOP.node: False})
 
     mini.settings = replace(mini.settings, must_ask=frozenset({("runs", LAPTOP.node)}))
-    mini.watcher.process = object()
-    assert await move(mini, laptop) == "not_trusted", "before its agent is ended"
-    mini.watcher.process = None
+    assert await move(mini, laptop) == "not_trusted"
+    assert mini.state == state.HERE
+    assert not mini.records.get(KEY).custody.move, "nothing has begun"
     mini.settings = replace(mini.settings, recipients={LAPTOP.node: True})
     assert await move(mini, laptop, say_no) == "not_trusted"
     assert laptop.state is None
