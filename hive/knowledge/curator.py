@@ -548,6 +548,10 @@ class Curator:
         """Return whether a person accepted this content on this machine."""
         return unit.content_id in self.view.accepted.get(unit.topic.key, ())
 
+    def accepted_at(self) -> dict[bytes, int]:
+        """Return when a person last accepted each lesson on this machine."""
+        return {key: self._marks.acceptances[key].at_ms for key in self.view.accepted}
+
     def accepted_by(self, unit: Unit) -> frozenset[NodeId]:
         """List the user's machines on which a person accepted this content, this one included."""
         return self.accepting_machines(unit.topic.key, unit.content_id)

@@ -61,7 +61,9 @@ class Scene:
 
     def __init__(self, world):
         self.world, self.ana, self.cat = world, world.machines[0], world.machines[4]
-        handlers = HiveHandlers(self.ana.curator, SimpleNamespace(progress=lambda: None), self.ana.replica, "", None)
+        handlers = HiveHandlers(
+            self.ana.curator, SimpleNamespace(progress=lambda: None), self.ana.replica, "", None, None
+        )
         self.verbs = {one.name: getattr(handlers, one.handler) for one in LESSONS.operations}
         self.key = bytes(range(32))
 

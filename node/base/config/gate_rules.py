@@ -44,6 +44,8 @@ WAIVABLE = (
 """Rows of the danger table that a ``waive`` line can name; the others protect the gate itself."""
 EVERYWHERE_MARK = " # everywhere"
 """End of the lines in force that bind all machines, and that another machine may have written."""
+ACCEPTED_MARK = " # accepted "
+"""Stands before the id of the lesson or proposal from which a rule was made."""
 MEASURES = ("usd", "tokens", "quota")
 SESSION_ACTS = ("pause", "stop", "end", "compact", "restart")
 """Values of ``then`` with which a ``when`` line acts on a session."""
@@ -69,8 +71,8 @@ _SCOPE = ("project", "branch", "agent", "role")
 _CIRCUMSTANCES = ("not_branch", "cost_usd_below", "recent_errors", "recent_errors_below", "hours")
 _CONDITIONS = ("tool", "command", "path", "url", *_SCOPE, *_FACTS, *_CIRCUMSTANCES)
 _NAMES = {
-    "deny": (*_CONDITIONS, "exact", "say"),
-    "ask": (*_CONDITIONS, "exact", "say"),
+    "deny": (*_CONDITIONS, "language", "exact", "say"),
+    "ask": (*_CONDITIONS, "language", "exact", "say"),
     "allow": (*_CONDITIONS, "exact", "say", "danger", "plain"),
     "when": (*_FACTS, "inbox", *_SCOPE, "for", "times", "content", "then"),
     "waive": ("danger", "project", "path"),
@@ -95,6 +97,7 @@ _FORMS = {
         r"[a-z0-9._*-]{1,66}",
         "a project's name as `hivemesh fleet` shows it, or the whole name of its folder",
     ),
+    "language": (r"[a-z][a-z0-9+#-]{0,31}", "one word, such as python or rust"),
     "role": (r"[a-z][a-z0-9_-]{0,31}", "a role's name without its project, such as reviewer"),
     # Any name, so that a repository's line for an agent of a later version does not make every call ask.
     "agent": ("[a-z]{1,16}", f"an agent's name, such as {one_of(NAMES[:3])}"),
@@ -186,6 +189,12 @@ def parse_rule_untrusted(line: str) -> Rule:
 def format_rule(action: str, pairs: Mapping[str, str]) -> str:
     """Write a line that :func:`parse_rule_untrusted` reads as these pairs."""
     return " ".join([action, *(f"{name}={quoted(value)}" for name, value in pairs.items())])
+
+
+def accepted_id(line: str) -> str:
+    """Return the id of the lesson or proposal from which a line was made; empty for a typed one."""
+    _, mark, name = line.rpartition(ACCEPTED_MARK)
+    return name if mark and name.isalnum() else ""
 
 
 def quoted(value: str) -> str:

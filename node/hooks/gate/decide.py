@@ -296,7 +296,8 @@ class Decider:
         return [(self._call.home if start in ("~", "$HOME") else start) + slash + rest for start, slash, rest in parts]
 
     def _is_exact_line(self, rule: Rule) -> bool:
-        return bool(self._call.tool == "Bash" and self._call.subject.strip(" \n") == rule["command"])
+        is_named = "tool" in rule and rule["action"] != "allow"
+        return bool((self._call.tool == "Bash" or is_named) and self._call.subject.strip(" \n") == rule["command"])
 
     def _match_access(self, rule: Rule, access: Access) -> int:
         if access.use == NAMES and access.command is not None:
@@ -336,6 +337,8 @@ class Decider:
             self._has_fact("role", rule["role"]) or (rule["action"] != "allow" and self._has_fact("role", ANY_ROLE))
         ):
             return False
+        if "language" in rule and not self._has_language(rule["language"]):
+            return False
         if not (scoped := _SCOPES & rule.keys()):
             return True
         if rule["action"] != "allow":
@@ -347,6 +350,11 @@ class Decider:
             all(_is_in_scope(name, rule[name], scope) for name in scoped) and self._is_given_for(rule, tree, scope)
             for tree, scope in scopes
         )
+
+    def _has_language(self, name: str) -> bool:
+        from node.base.projects.languages import languages_of  # Few rules need it.
+
+        return any(name in languages_of(tree.top) for tree, _ in self._scope())
 
     def _restricts(self, rule: Rule, name: str, tree: WorkTree, scope: Scope) -> bool:
         """Check one condition of a cautious line; its project may be another name of this repository."""

@@ -5,6 +5,7 @@ from __future__ import annotations
 import functools
 import os
 from collections.abc import Callable, Iterable, Mapping
+from contextlib import suppress
 from dataclasses import dataclass, replace
 
 from hive.advice.cases import Target, Targets, targets_of, wider
@@ -14,7 +15,7 @@ from hive.shell.invocation import Invocation
 from hive.shell.parts import OTHER, READER, pattern_text
 from hive.shell.pattern import WIDE_END, lesson_pattern
 from hive.shell.placeholders import RESERVED
-from hive.unit import APPROVE, GLOBAL, PERMISSION, OwnDecision, Topic
+from hive.unit import GLOBAL, PERMISSION, OwnDecision, Topic
 from mesh.base.crypto import digest
 from node.base.config.gate_rules import InvalidRule, format_rule, parse_rule_untrusted, pattern_commands
 from node.base.projects.work_tree import TreeFinder, resolved
@@ -89,9 +90,9 @@ def proposed_lines(
     return list(lines.values())
 
 
-def lesson_lines(topic: Topic, stance: str) -> list[str]:
-    """Write the line for an accepted lesson about one command, path or host; none if a line would cover other calls, or
-    a danger.
+def lesson_lines(topic: Topic) -> list[str]:
+    """Write the ``allow`` line for an accepted lesson about one command, path or host; none if a line would cover other
+    calls, or a danger.
     """
     kind, _, project = topic.scope.partition(":")
     if topic.category != PERMISSION or kind not in ("project", GLOBAL):
@@ -102,14 +103,53 @@ def lesson_lines(topic: Topic, stance: str) -> list[str]:
     if len(found) != 1 or "*" in "".join(pieces):
         return []
     ((target, part),) = found.items()
-    action = "allow" if stance == APPROVE else "deny"
     if len(pieces) == 1 and not (
-        part and part.rank == OTHER and target.allowable and pattern_text(part.words) == pattern and action == "allow"
+        part and part.rank == OTHER and target.allowable and pattern_text(part.words) == pattern
     ):
         scope["exact"] = "yes"
-    elif (action == "allow" and target.pattern != pattern) or (part and not part.alone):
+    elif target.pattern != pattern or (part and not part.alone):
         return []
-    return list(filter(None, [_line(action, target._replace(pattern=pattern), scope, "")]))
+    return list(filter(None, [_line("allow", target._replace(pattern=pattern), scope, "")]))
+
+
+def denial_line(topic: Topic) -> str:
+    """Write the ``deny`` rule for a lesson, with the lesson's scope; empty if the language of rules cannot state it.
+
+    The rule is a pattern, which also meets other spellings, unless that would miss the lesson's own call or read a
+    literal star as a wildcard.
+    """
+    kind, _, name = topic.scope.partition(":")
+    scope = {} if kind == GLOBAL else {kind: name}
+    pattern = topic.pattern.replace(WIDE_END, " *")
+    pieces = segments(pattern)
+    subject = "*".join(pieces)
+    tool = {} if topic.kind == "command" else {"tool": topic.tool}
+    pair = "command" if topic.kind == "other" else topic.kind
+    if topic.kind == "command":
+        wide = pattern if len(pieces) > 1 else subject
+    elif topic.kind == "path" and "/" not in subject:
+        wide = f"./{subject}"
+    else:
+        wide = subject
+    choices = [{pair: subject, "exact": "yes"}]
+    if len(pieces) > 1 or ("*" not in subject and topic.kind != "other" and _meets_itself(topic, subject)):
+        choices.insert(0, {pair: wide})
+    for pairs in choices:
+        with suppress(InvalidRule):
+            return parse_rule_untrusted(format_rule("deny", tool | pairs | scope)).text
+    return ""
+
+
+def _meets_itself(topic: Topic, subject: str) -> bool:
+    """Check that a command line, read as a pattern, matches that line for certain."""
+    if topic.kind != "command":
+        return True
+    try:
+        patterns = pattern_commands(subject)
+    except ValueError:
+        return False
+    commands = Call("/project", "Bash", input_for("Bash", subject)).commands
+    return all(any(match_command(pattern, command) == YES for command in commands) for pattern in patterns)
 
 
 def line_keys(topic: Topic) -> set[str]:

@@ -13,7 +13,7 @@ import trio
 
 from mesh.base.errors import MeshError, Refused, Usage
 from node.base.config.file import read_keys
-from node.base.config.gate_rules import masked, parse_rule_untrusted
+from node.base.config.gate_rules import accepted_id, masked, parse_rule_untrusted
 from node.base.config.settings import extend_setting, remove_from_setting
 from node.base.home.paths import Home
 from node.hooks.gate.always_allow import keep_rule
@@ -62,8 +62,10 @@ def add_lines(home: Home, lines: Sequence[str], folder: str | None, *, by_agent:
     Raises:
         Usage, Damaged, OurFault: None was added.
     """
-    own = [parse_rule_untrusted(text) for text in own_lines(home)]
-    numbers = {rule: number for number, rule in reversed(list(enumerate(own, 1)))}
+    own = own_lines(home)
+    # A rule that was made from a lesson goes with that lesson, so it cannot stand for a typed one.
+    typed = [(number, text) for number, text in enumerate(own, 1) if not accepted_id(text)]
+    numbers = {parse_rule_untrusted(text): number for number, text in reversed(typed)}
     new: list[str] = []
     answers: list[dict[str, object]] = []
     for line in lines:

@@ -31,7 +31,7 @@ DECLINED_MS = 30 * 86_400_000
 
 @dataclass(frozen=True)
 class Line:
-    """A rule that decides prompts once it is accepted.
+    """A proposed rule. Once it is accepted, an ``allow`` line answers prompts, and any other becomes a rule.
 
     Attributes:
         lessons: Keys of the lessons that it rests on, in base32.
@@ -55,6 +55,11 @@ class Line:
         """The decoded ``lessons``."""
         return list(map(unbase32, self.lessons))
 
+    @property
+    def is_cautious(self) -> bool:
+        """True for ``deny`` and ``ask``."""
+        return bool(self.rule["action"] != "allow")
+
     @cached_property
     def rule(self) -> dict[str, Any]:
         """The form that the gate matches."""
@@ -71,12 +76,16 @@ class GateState:
         declined: Time of the no, by the id of a line; oldest first.
         modes: Mode by project.
         starter: Project for which the starter set is proposed; empty for all, None if it is not proposed.
+        written: Time of each acceptance whose rule was written into the settings, by the id of its line or lesson.
+        is_untold: Earlier acceptances have become rules, and the person has not seen that yet.
     """
 
     lines: tuple[Line, ...] = ()
     declined: Mapping[str, int] = field(default_factory=dict)
     modes: Mapping[str, str] = field(default_factory=dict)
     starter: str | None = None
+    written: Mapping[str, int] = field(default_factory=dict)
+    is_untold: bool = False
 
     def accepting(self, lines: Iterable[Line], now_ms: int) -> GateState:
         """Add lines.
@@ -138,7 +147,8 @@ def parse_state_untrusted(fields: Any) -> GateState:
             for one in fields["lines"][:LINES_MAX]
         )
         state = GateState(lines, {**fields["declined"]}, {**fields["modes"]}, fields["starter"])
-        times = [*state.declined.values(), *(line.accepted_ms for line in lines)]
+        state = replace(state, written={**fields.get("written", {})}, is_untold=fields.get("is_untold") is True)
+        times = [*state.declined.values(), *state.written.values(), *(line.accepted_ms for line in lines)]
         if (
             all(type(at_ms) is int and 0 <= at_ms <= TIME_MS_MAX for at_ms in times)
             and all(

@@ -38,7 +38,7 @@ class Evidence:
     """The learned part's finding about a call.
 
     Attributes:
-        verdict: The word of the accepted lines and lessons: ``allow``, ``deny``, ``ask`` or ``none``.
+        verdict: The word of the accepted lines and lessons: ``allow`` or ``none``.
         lines: The accepted lines behind it.
         lessons: The accepted lessons behind it.
     """
@@ -75,7 +75,7 @@ class Evidence:
 
 
 def _accepted(line: Line) -> str:
-    return f"you accepted the {line.rule['action']} line {line.id}"
+    return f"you accepted the allow line {line.id}"
 
 
 def item_advice(word: str, score: float, reasons: Sequence[tuple[str, str, str]]) -> ItemAdvice:
@@ -94,7 +94,7 @@ def weigh(view: View, gate_dir: str, prompt: Prompt, accepted: Callable[[str], l
         view: The lessons.
         gate_dir: The gate's folder.
         prompt: The call; the result has its project and subject, and the common name of its tool.
-        accepted: Returns the accepted lines for a project.
+        accepted: Returns the accepted ``allow`` lines for a project.
         free: The call is complete, and neither a rule nor the danger table spoke; else it gets only caution.
     """
     call = Call(prompt.cwd, prompt.tool, dict(prompt.tool_input), os.path.dirname(gate_dir))
@@ -113,8 +113,6 @@ def weigh(view: View, gate_dir: str, prompt: Prompt, accepted: Callable[[str], l
     named = {reason.lesson for reason in advice.because}
     keys = [key for key in list(view.accepted) if short_id_of(key) in named] if named else []
     lessons = [lesson for lesson in map(view.lesson, keys) if lesson and lesson.accepted]
-    if advice.advice == "deny" and (denials := tuple(lesson for lesson in lessons if lesson.stance == DENY)):
-        return replace(found, verdict="deny", lessons=denials)
     if any(lesson.unit.repository for lesson in lessons):
         own = RepositoryLessons(gate_dir, project, identify(call.tree))
         lessons = [lesson for lesson in lessons if not lesson.unit.repository or own.has(lesson)]
@@ -124,8 +122,6 @@ def weigh(view: View, gate_dir: str, prompt: Prompt, accepted: Callable[[str], l
         for folder in (call.cwd, *(one.folder for one in call.commands))
     }
     lines = [line for line in accepted(project) if not line.repositories or repositories <= set(line.repositories)]
-    of_clones = (line for name in other_names for line in accepted(name) if line.rule.get("project") == name)
-    lines += [line for line in of_clones if line.rule["action"] == "deny"]
     verdict, used = _match(gate_dir, prompt, [*lines, *of_lessons])
     if verdict == "allow" and advice.advice == "deny" and _is_overruled(view, named, used):
         return found
@@ -138,7 +134,7 @@ def weigh(view: View, gate_dir: str, prompt: Prompt, accepted: Callable[[str], l
 def _lines_of(lesson: Lesson) -> list[str]:
     """Write an approval as lines; the advice has checked its language, which a line cannot name."""
     topic = lesson.unit.topic
-    return lesson_lines(topic if topic.project else replace(topic, scope=GLOBAL), APPROVE)
+    return lesson_lines(topic if topic.project else replace(topic, scope=GLOBAL))
 
 
 def _match(gate_dir: str, prompt: Prompt, lines: list[Line]) -> tuple[str, list[Line]]:
@@ -172,8 +168,9 @@ def _is_overruled(view: View, named: set[str], used: list[Line]) -> bool:
     """Return whether the user's denials hold lines back. A proposed line has weighed the earlier ones, and a condition
     expects more.
     """
-    denials = [lesson for name in named for lesson in view.starting_with(name) if lesson.mine and lesson.stance == DENY]
-    stated = any(lesson.unit.by_hand for lesson in denials)
+    lessons = (lesson for name in named for lesson in view.starting_with(name))
+    denials = [lesson for lesson in lessons if (lesson.mine or lesson.accepted) and lesson.stance == DENY]
+    stated = any(lesson.unit.by_hand or lesson.accepted for lesson in denials)
     last_ms = max((lesson.unit.last_observed_ms for lesson in denials), default=0)
     return stated or any(
         not line.key or (last_ms > line.accepted_ms and line.rule.keys() <= _UNCONDITIONAL) for line in used

@@ -5,12 +5,13 @@ from __future__ import annotations
 from functools import partial
 from typing import Any
 
-from hive.unit import APPROVE, PERMISSION
+from hive.unit import APPROVE, SHORT_CHARS
 from mesh.base.clock import read_clock, rfc3339
 from mesh.base.errors import NOT_FOUND, Usage
 from mesh.base.ids import find_by_id
 from mesh.base.names import typed_project
 from node.base.agents.transcript import encodable
+from node.base.config.gate_rules import parse_rule_untrusted
 from node.base.config.settings import set_setting
 from node.base.features import Feature, Node
 from node.base.operations.call import Call
@@ -23,6 +24,7 @@ from node.inbox.feature import INBOX
 from node.inbox.sources.questions import Proposal
 from node.learning.feature import HIVE
 from node.learning.gate.accepted_lines import LINES_MAX, MODES, OFF
+from node.learning.gate.accepted_rules import AcceptedRules
 from node.learning.gate.evidence import Evidence
 from node.learning.gate.gate import MODEL, Gate
 from node.learning.gate.prompt import Prompt
@@ -39,7 +41,8 @@ class GateHandlers:
     def __init__(self, node: Node, nursery: Supervisor) -> None:
         curator, observer, sessions, live = node.get(HIVE), node.get(OBSERVER), node.get(INBOX).sessions, node.live
         gate = Gate(node.home.gate_dir, curator, node.journal, lambda: live.current.gate_mode, read_clock)
-        proposer = Proposer(gate, curator, node.get(INBOX).questions, lambda: live.current.rules)
+        self.rules = AcceptedRules(node.home, live, gate, curator, node.get(INBOX).questions)
+        proposer = Proposer(gate, curator, node.get(INBOX).questions, lambda: live.current.rules, self.rules)
         node.get(HOOKS).observe(gate.decisions.observe)
         sessions.consider = gate.consider
         sessions.on_answer(gate.decisions.answered_in_inbox)
@@ -48,9 +51,8 @@ class GateHandlers:
         node.get(TASKS).add_gate(gate)
         curator.on_forget.append(gate.forget)
         live.on_reload(proposer.wake)
-        node.warnings.append(gate.lines.warnings)
+        node.warnings += [gate.lines.warnings, self.rules.warnings]
         nursery.keep_running("learning", gate.run)
-        nursery.keep_running("learning", proposer.run)
         self._node, self.gate, self.proposer, self.curator = node, gate, proposer, curator
 
     async def status(self, call: Call) -> object:
@@ -102,6 +104,7 @@ class GateHandlers:
         return self._rows(call)
 
     def _rows(self, call: Call) -> list[dict[str, Any]]:
+        in_force = dict(self.rules.lines())
         rows: list[dict[str, Any]] = [
             {
                 "id": line.id,
@@ -111,13 +114,16 @@ class GateHandlers:
             }
             | {"accepted_at": rfc3339(line.accepted_ms)}
             for line in self.gate.lines.state.lines
+            if not line.is_cautious or line.id in in_force
         ]
+        for name, line in in_force.items():
+            if len(name) == SHORT_CHARS:
+                rule = parse_rule_untrusted(line)
+                project = rule.pairs.get("project")
+                rows.append({"id": name, "kind": "lesson", "project": project, "line": rule.text, "accepted_at": None})
         for lesson in map(self.curator.view.lesson, self.curator.view.accepted):
-            if lesson and lesson.accepted and lesson.category == PERMISSION:
-                text, project = (
-                    f"{_answer(lesson.stance)} {lesson.tool}({lesson.pattern})",
-                    lesson.unit.topic.project or None,
-                )
+            if lesson and lesson.accepted and lesson.stance == APPROVE:
+                text, project = (f"allow {lesson.tool}({lesson.pattern})", lesson.unit.topic.project or None)
                 rows.append(
                     {"id": lesson.lesson, "kind": "lesson", "project": project, "line": text, "accepted_at": None}
                 )
@@ -148,6 +154,7 @@ class GateHandlers:
                     hint="list them: hivemesh rule list --accepted",
                 )
             chosen |= {row["id"]: row for row in found}
+        await self.rules.remove(chosen)
         await self.gate.remove([line for line in self.gate.lines.state.lines if line.id in chosen])
         for lesson in [self.curator.view.lesson(key) for key in self.curator.view.accepted]:
             if lesson and lesson.lesson in chosen:
@@ -178,7 +185,9 @@ class GateHandlers:
         explained = found.explained()
         for cause, line in zip(explained["because"], found.lines, strict=False):
             cause["text"] = line.text
-        return fields | explained | {"verdict": self.gate.verdict(found)} if ruled == "none" else fields
+        # Other people's caution only keeps the gate from answering a prompt; it causes none.
+        verdict = "allow" if self.gate.verdict(found) == "allow" else "none"
+        return fields | explained | {"verdict": verdict} if ruled == "none" else fields
 
     async def _examples(self, found: Evidence) -> list[dict[str, object]]:
         """List this machine's last decisions on the deciding lesson."""
@@ -214,3 +223,14 @@ GATE: Feature[GateHandlers] = Feature(
         Operation("gate.ask", "ask", agents="allowed"),
     ),
 )
+
+
+async def _start_rules(node: Node, nursery: Supervisor) -> None:
+    handlers = node.get(GATE)
+    handlers.curator.on_decided.append(handlers.rules.refresh)
+    await handlers.rules.refresh()
+    nursery.keep_running("learning", handlers.proposer.run)
+
+
+ACCEPTED_RULES: Feature[None] = Feature("learning", _start_rules)
+"""Makes rules of the accepted denials, so it is opened after the gate has ended those that a backup brought back."""

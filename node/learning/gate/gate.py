@@ -1,4 +1,4 @@
-"""The gate at a permission prompt: advises the person, answers by what they accepted here, and takes their
+"""The gate at a permission prompt: advises the person, allows by what they accepted here, and takes their
 corrections.
 """
 
@@ -31,7 +31,7 @@ from node.hooks.protocol import PERMISSION_REQUEST, WAS_UNCOUNTED
 from node.hooks.report import text_of
 from node.inbox.items.call_text import ASKING_TOOL, PLAN_TOOL
 from node.inbox.sources.sessions import Opinion
-from node.learning.gate.accepted_lines import AUTO, OFF, Line, Lines
+from node.learning.gate.accepted_lines import ADVISE, AUTO, OFF, Line, Lines
 from node.learning.gate.decisions import RECENT_MAX, Decision, Decisions, cause_ids
 from node.learning.gate.evidence import Evidence, item_advice, weigh
 from node.learning.gate.prompt import ModelAnswer, Prompt
@@ -42,7 +42,7 @@ INTERRUPTIONS_MAX = 6
 ADVICE, MODEL = "advice", "model"
 """Patterns of the accuracy units of a tool."""
 _ANSWERS = ("allow", "deny")
-_DENIED = {"evidence": "its user accepted a line or lesson against it", "model": "its user's model advises against it"}
+_DENIED = "HiveMesh denied this call: its user's model advises against it."
 
 _log = logging.getLogger(__name__)
 
@@ -61,6 +61,7 @@ class Gate:
         model: Asked about the calls on which nothing else speaks.
         model_line: Returns the sentence that a person accepted for the model's answers, or nothing.
         on_model_ended: Called when the model may answer no longer: after a correction, a removal or a restore.
+        lacks_rules: An accepted denial is no rule yet, so nothing is answered without a person.
     """
 
     def __init__(
@@ -84,6 +85,7 @@ class Gate:
         self.model: Callable[[Prompt], Awaitable[ModelAnswer | None]] | None = None
         self.model_line: Callable[[], str] = str
         self.on_model_ended: list[Callable[[], Awaitable[None]]] = []
+        self.lacks_rules = False
         self._is_restored: Callable[[], bool] = bool
 
     async def start(self, *, is_restored: Callable[[], bool]) -> None:
@@ -127,7 +129,8 @@ class Gate:
 
     def mode(self, project: str) -> str:
         """Return the mode in a project."""
-        return self.lines.mode(project, self.default_mode())
+        mode = self.lines.mode(project, self.default_mode())
+        return ADVISE if mode == AUTO and self.lacks_rules else mode
 
     async def weigh(self, prompt: Prompt, *, free: bool) -> Evidence:
         """Weigh a call in any mode; see :func:`node.learning.gate.evidence.weigh`."""
@@ -135,26 +138,21 @@ class Gate:
         return await trio.to_thread.run_sync(work, limiter=self._threads)
 
     def _lines_in(self, project: str) -> list[Line]:
-        return [line for line in self.lines.state.lines if line.rule.get("project", project) in names_of(project)]
+        allowing = (line for line in self.lines.state.lines if not line.is_cautious)
+        return [line for line in allowing if line.rule.get("project", project) in names_of(project)]
 
     def verdict(self, found: Evidence) -> str:
-        """Return the automatic answer to a call: ``allow``, ``deny``, ``none``, or ``ask`` if other people's caution
-        holds it back.
-        """
+        """Return the automatic answer to a call: ``allow``, ``none``, or ``ask`` if others' caution holds it back."""
         stands = all(line in self.lines.state.lines for line in found.lines) and all(
             self._curator.accepted_here(x.unit) for x in found.lessons
         )
         stands = (
             stands and not any(map(self._is_forgotten, found.lines)) and not (found.lessons and self._is_restored())
         )
-        if self.mode(found.prompt.project) != AUTO or found.verdict not in _ANSWERS or not stands:
+        if self.mode(found.prompt.project) != AUTO or found.verdict != "allow" or not stands:
             return "none"
         recent = sum(self._clock().steady_s - at_s < 3600 for at_s in self._interrupted_s)
-        return (
-            "ask"
-            if found.verdict == "allow" and found.advice.cautioners and recent < INTERRUPTIONS_MAX
-            else found.verdict
-        )
+        return "ask" if found.advice.cautioners and recent < INTERRUPTIONS_MAX else "allow"
 
     async def consider(self, event: HookEvent) -> Opinion:
         """Decide about a session's call that waits for a person, and record the decision."""
@@ -180,7 +178,7 @@ class Gate:
             "took_ms": self.now_ms() - event.at_ms,
         }
         row |= {"prompt": True, "mode": mode, "call": event.call_id or None, "cwd": event.cwd, "advice": found.word}
-        if (verdict := self.verdict(found)) in _ANSWERS:
+        if (verdict := self.verdict(found)) == "allow":
             return Opinion(reply=self._reply(one, verdict, row))
         if verdict == "ask":
             self._interrupted_s.append(self._clock().steady_s)
@@ -194,9 +192,7 @@ class Gate:
         def taken(got: bool) -> None:
             self.decisions.write(one, verdict=verdict if got else "none", **row)
 
-        return HookReply(
-            verdict, f"HiveMesh denied this call: {_DENIED[one.source]}." * (verdict == "deny"), on_taken=taken
-        )
+        return HookReply(verdict, _DENIED if verdict == "deny" else "", on_taken=taken)
 
     async def _ask_model(
         self, model: Callable[[Prompt], Awaitable[ModelAnswer | None]], one: Decision, found: Evidence
@@ -311,7 +307,8 @@ class Gate:
                 ended.append("the model's automatic answers; to turn them on again: hivemesh rule drill")
             await self.end_model()
         if verdict != happened:
-            ended += await self._end_opposed(decision, one)
+            if verdict == "deny":
+                ended += await self._end_opposed(decision, one)
             cut = "…" * (len(one.subject.encode()) > TEXT_BYTES_MAX - 4)
             seen = Observation(
                 _source_id("correction", one.id, verdict),
@@ -332,13 +329,12 @@ class Gate:
         return ended
 
     async def _end_opposed(self, decision: Mapping[str, Any], one: Decision) -> list[str]:
-        """End the lines and acceptances that gave the other answer, and those that would give it now."""
-        opposite = "deny" if one.person == "allow" else "allow"
+        """End the lines and acceptances that allowed a call, and those that would allow it now."""
         named = set(cause_ids(decision))
         view, cwd, ended = self._curator.view, text_of(decision, "cwd"), []
-        lines = [line for line in self.lines.state.lines if line.id in named and line.rule["action"] == opposite]
+        lines = [line for line in self.lines.state.lines if line.id in named and not line.is_cautious]
         accepted = (view.lesson(key) for key in view.accepted if short_id_of(key) in named)
-        lessons = [lesson for lesson in accepted if lesson and (lesson.stance == DENY) == (opposite == "deny")]
+        lessons = [lesson for lesson in accepted if lesson and lesson.stance == APPROVE]
         prompt = Prompt(
             text_of(decision, "agent"), one.session, one.project, cwd, one.tool, "", input_for(one.tool, one.subject)
         )
@@ -350,7 +346,7 @@ class Gate:
                 *(line.text for line in lines),
                 *(f"the acceptance of lesson {lesson.lesson}" for lesson in lessons),
             ]
-            if not cwd or (found := await self.weigh(prompt, free=True)).verdict != opposite:
+            if not cwd or (found := await self.weigh(prompt, free=True)).verdict != "allow":
                 return ended
             lines, lessons = list(found.lines), list(found.lessons)
 

@@ -24,6 +24,7 @@ from node.base.wakeup import Wakeup
 from node.hooks.gate.learned import ProposedLine, proposed_lines
 from node.inbox.sources.questions import NodeQuestions, Proposal, QuestionGroup
 from node.learning.gate.accepted_lines import AUTO, OFF, Line
+from node.learning.gate.accepted_rules import AcceptedRules
 from node.learning.gate.evidence import item_advice
 from node.learning.gate.gate import ADVICE, Gate
 
@@ -77,9 +78,18 @@ class Proposer:
         curator: Has the decisions.
         box: The inbox's proposals.
         rules: Returns the user's own rules, which are not proposed.
+        accepted: Makes rules of the accepted ``deny`` and ``ask`` lines.
     """
 
-    def __init__(self, gate: Gate, curator: Curator, box: NodeQuestions, rules: Callable[[], Sequence[str]]) -> None:
+    def __init__(
+        self,
+        gate: Gate,
+        curator: Curator,
+        box: NodeQuestions,
+        rules: Callable[[], Sequence[str]],
+        accepted: AcceptedRules,
+    ) -> None:
+        self._accepted = accepted
         self._gate = gate
         self._curator = curator
         self._box = box
@@ -106,6 +116,7 @@ class Proposer:
         while True:
             began_s = trio.current_time()
             await self.learn()
+            await self._accepted.refresh()
             await trio.sleep(PAUSE_S + trio.current_time() - began_s)
             await self._woken.wait()
 
@@ -181,6 +192,8 @@ class Proposer:
         ]
         advice = item_advice("none", lessons[0].score if lessons else 0, reasons)
         what = f"the gate proposes a line for the prompts in {one.project}"
+        if one.action != "allow":
+            what = f"the gate proposes a rule for all calls in {one.project}"
         key = " ".join([one.key, *one.repositories])  # Another repository gives another id.
         return Proposal(
             key, what, one.text, partial(self._settle, one), one.project, published=published, advice=advice
@@ -196,6 +209,9 @@ class Proposer:
         else:
             await self._gate.lines.change(lambda state: state.accepting([_line(one)], self._gate.now_ms()))
         self.wake()
+        if accepted and one.action != "allow":
+            await self._accepted.write()
+            return "it is now a rule on this machine; to see it: hivemesh rule list"
         return self._effect(one.project) if accepted else "it is not proposed again for 30 days"
 
     async def propose_starter(self, project: str) -> str:

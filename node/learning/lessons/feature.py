@@ -8,6 +8,7 @@ from node.base.features import Feature, Node
 from node.base.operations.operation import Operation
 from node.base.supervisor import Supervisor
 from node.learning.feature import HIVE
+from node.learning.gate.feature import GATE
 from node.learning.lessons.departed import DepartedLessons
 from node.learning.lessons.handlers import HiveHandlers
 from node.learning.lessons.import_export import LessonFileHandlers
@@ -27,7 +28,9 @@ def _open_lessons(node: Node, nursery: Supervisor) -> HiveHandlers:
     def saved(prefix: str) -> list[Unit]:
         return node.get(DEPARTED_LESSONS).starting_with(prefix)
 
-    return HiveHandlers(node.get(HIVE), node.get(OBSERVER), node.replica, node.home.gate_dir, saved)
+    return HiveHandlers(
+        node.get(HIVE), node.get(OBSERVER), node.replica, node.home.gate_dir, saved, node.get(GATE).rules
+    )
 
 
 DEPARTED_LESSONS: Feature[DepartedLessons] = Feature(

@@ -17,7 +17,7 @@ from hive.knowledge.curator import Curator
 from hive.knowledge.explain import explain
 from hive.knowledge.lessons import Lesson
 from hive.knowledge.trust import UNNAMED
-from hive.unit import CATEGORIES, CLASSES, PERMISSION, SHORT_CHARS, Unit, is_language
+from hive.unit import CATEGORIES, CLASSES, DENY, PERMISSION, SHORT_CHARS, Unit, is_language
 from mesh.base.clock import rfc3339
 from mesh.base.errors import Refused, Usage
 from mesh.base.names import base32, name_key, project_from
@@ -30,6 +30,8 @@ from node.base.config.policy_rules import person_text
 from node.base.operations.call import Call
 from node.base.operations.caller import RUN_IT_YOURSELF
 from node.base.projects.clones import note_clones, read_clones
+from node.hooks.gate.learned import denial_line
+from node.learning.gate.accepted_rules import AcceptedRules
 from node.learning.observe.observer import Observer
 from node.learning.observe.repositories import repository_at
 from node.learning.prompts.same_repository import readable_by
@@ -52,6 +54,7 @@ class HiveHandlers:
     replica: Replica
     gate_dir: str
     saved: Callable[[str], list[Unit]]
+    rules: AcceptedRules
 
     async def status(self, call: Call) -> replies.Fields:
         """Count the decisions and lessons, and list who contributes and what was rejected."""
@@ -133,7 +136,24 @@ class HiveHandlers:
         files = tuple(call.texts("files", count_max=4096, bytes_max=1 << 16))
         repository = await self._repository(call, project_from(project)) if project else ""
         statement = Statement(text, verdict, tool, subject, project, language, files, class_, repository)
-        return _row(await self.curator.teach(statement))
+        lesson = await self.curator.teach(statement)
+        await self._confirm_rules(call, [lesson])
+        return _row(lesson)
+
+    async def _confirm_rules(self, call: Call, lessons: list[Lesson]) -> None:
+        """Name the rules of the denials among some accepted lessons; raises if they could not be written."""
+        for lesson in (self.curator.view.lesson(lesson.key) for lesson in lessons):
+            if lesson and lesson.accepted and lesson.stance == DENY:
+                await self.rules.write()
+                if line := denial_line(lesson.unit.topic):
+                    await call.note(f"a rule on this machine: {line}")
+                else:
+                    await call.warn(f"no rule can state lesson {lesson.lesson}, so it is only advice")
+
+    async def _remove_rules(self, call: Call, lessons: list[Lesson], *proposals: str) -> None:
+        """Remove the rules of lessons that a person ends here; first, or the inbox would ask about them."""
+        for line in await self.rules.remove([*(lesson.lesson for lesson in lessons), *proposals]):
+            await call.note(f"removed the rule: {line}")
 
     async def _repository(self, call: Call, project: str) -> str:
         """Return the identity of the repository in which a lesson is typed, and warn if its name leaves a doubt."""
@@ -181,11 +201,13 @@ class HiveHandlers:
         await self.curator.accept_all(shown)
         for key in shown.keys() & self.curator.view.muted:
             await self.curator.set_rejected(key, rejected=False)
+        await self._confirm_rules(call, lessons)
         return self._current(lessons)
 
     async def withdraw(self, call: Call) -> object:
         """End this machine's acceptance of lessons, and mute them if asked to."""
         lessons, mute = self._named(call), call.flag("mute")
+        await self._remove_rules(call, lessons)
         for lesson in lessons:
             await self.curator.withdraw_acceptance(lesson.key)
             if mute:
@@ -197,6 +219,7 @@ class HiveHandlers:
         if call.flag("reset"):
             return {"reset": await self.curator.lift_forgettings()}
         lessons = self._named(call, self._resolve_saved_too)
+        await self._remove_rules(call, lessons, *self.rules.ids_resting_on({lesson.key for lesson in lessons}))
         await self.curator.forget_all(lessons)
         rows = [_row(lesson) | {"state": "muted"} for lesson in lessons]
         return rows if call.args.get("lessons") else rows[0]
@@ -300,6 +323,8 @@ class HiveHandlers:
                 hint="list them: hivemesh lesson share trust; hivemesh lesson list",
             )
         lesson = view.resolve(target)
+        if muted:
+            await self._remove_rules(call, [lesson])
         await self.curator.trust.mute_lesson(lesson.key, muted=muted)
         return {"lesson": lesson.lesson, "state": (view.lesson(lesson.key) or lesson).state}
 

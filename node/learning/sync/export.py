@@ -338,7 +338,7 @@ def _allow(topic: Topic) -> str:
     is_covered = topic.pattern in (command, command + WIDE_END) or matches(topic.pattern, topic.tool, command)
     if topic.tool != "Bash" or not _COMMAND.fullmatch(command) or not is_covered:
         raise left_out("a rule of Claude Code would allow more than the lesson does")
-    if _DESTROYS.search(command) or not lesson_lines(replace(topic, scope=GLOBAL, pattern=command), APPROVE):
+    if _DESTROYS.search(command) or not lesson_lines(replace(topic, scope=GLOBAL, pattern=command)):
         raise left_out("the command may be dangerous")
     return f"Bash({command})"
 

@@ -311,7 +311,7 @@ def _note_effect(console: Console, rows: Any) -> None:
     if console.as_json:
         return
     console.flush()
-    if any(row["category"] == "permission" for row in rows):
+    if any(row["stance"] == "approve" for row in rows):
         console.note("in `rule mode auto` this answers prompts on this machine, except for dangerous calls")
     if any(row["text"] and row["class"] != "personal" for row in rows):
         _note_other_machines(console)
@@ -354,17 +354,18 @@ def _confirmed(console: Console, prefixes: list[str], question: str) -> Any:
 def _accept(arguments: argparse.Namespace, console: Console) -> int:
     if arguments.undo:
         return _withdraw(arguments, console)
-    rows = _confirmed(console, arguments.lessons, "Agents and `rule mode auto` may follow what you accept. Accept {}?")
-    found = console.call(
-        "hive.accept", {"lessons": [row["id"] for row in rows], "contents": [row["content"] for row in rows]}
-    )
+    question = "Agents and `rule mode auto` may follow what you accept, and a denial becomes a rule. Accept {}?"
+    rows = _confirmed(console, arguments.lessons, question)
+    args = {"lessons": [row["id"] for row in rows], "contents": [row["content"] for row in rows]}
+    found = console.call("hive.accept", args, on_event=console.show_event)
     console.show_text(found, "accepted as shown, on this machine")
     _note_effect(console, rows)
     return 0
 
 
 def _withdraw(arguments: argparse.Namespace, console: Console) -> int:
-    found: Any = console.call("hive.withdraw", {"lessons": arguments.lessons, "mute": not arguments.undo})
+    args = {"lessons": arguments.lessons, "mute": not arguments.undo}
+    found: Any = console.call("hive.withdraw", args, on_event=console.show_event)
     for row in found:
         if row["accepted_on"]:
             console.note(shown(f"{row['lesson']} is still accepted on {', '.join(row['accepted_on'])}"))

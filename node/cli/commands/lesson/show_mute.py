@@ -210,7 +210,8 @@ def _print_people(console: Console, found: Any) -> None:
 
 
 def _mute(arguments: argparse.Namespace, console: Console) -> int:
-    return _report(console, console.call("hive.mute", {"target": arguments.target, "undo": arguments.undo}))
+    args = {"target": arguments.target, "undo": arguments.undo}
+    return _report(console, console.call("hive.mute", args, on_event=console.show_event))
 
 
 def _report(console: Console, found: Any) -> int:

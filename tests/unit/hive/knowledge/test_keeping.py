@@ -354,7 +354,7 @@ async def test_an_agent_lists_neither_unaccepted_words_nor_other_projects(tmp_pa
             ]
         )
         await here.teach(Statement("prices are cents", project="app"))
-        handlers, call = (HiveHandlers(here, None, None, "", None), Call("hive.lessons", {"all": True}))
+        handlers, call = (HiveHandlers(here, None, None, "", None, None), Call("hive.lessons", {"all": True}))
         assert sum("canary" in repr(row) for row in await handlers.lessons(call)) == 4
         call.agent = SimpleNamespace(project="app", repository="")
         listed = repr(await handlers.lessons(call))

@@ -21,7 +21,7 @@ from mesh.base.errors import Damaged, OurFault, Refused, Usage
 from mesh.base.readonly_db import WholeFile
 from node.base.agents.pricing import FILE_BYTES_MAX as PRICES_BYTES_MAX
 from node.base.agents.pricing import PRICES
-from node.base.config.gate_rules import InvalidRule, format_rule
+from node.base.config.gate_rules import InvalidRule
 from node.base.system.disk import make_folders, replace_file
 from node.base.system.files import read_plain
 from node.cli.commands.rule.command import OWN_FILES
@@ -37,7 +37,7 @@ from node.cli.console import Console
 from node.cli.shared.node.autostart import ensure_node
 from node.cli.shared.node.offline_change import open_change
 from node.coordination.roles.address import check_not_reserved, parse_role_untrusted
-from node.hooks.gate.learned import lesson_lines
+from node.hooks.gate.learned import denial_line, lesson_lines
 from node.hooks.gate.rules.claudectl_import import Part, convert_untrusted
 from node.hooks.gate.rules.claudectl_settings import read_settings
 from node.inbox.notices.rule_handlers import own_lines
@@ -350,6 +350,8 @@ def _planned(console: Console, listed: Listing, own: str | None, found: list[Old
             continue
         is_foreign = own is None or old.peer not in ("", own)
         note = "replaces what you have accepted" if stance else f"from {old.peer}" if is_foreign and old.peer else ""
+        if statement.verdict == "deny":
+            note = "; ".join(filter(None, ["also a rule, which holds in every mode of the gate", note]))
         needs_yes = statement.verdict != "deny" or is_foreign or bool(stance)
         words = [f"--{statement.verdict}", topic.tool, topic.pattern] if statement.verdict else ["--", piece.text]
         scope = [f"--{name}={value}" for name in ("project", "language") if (value := getattr(statement, name))]
@@ -368,15 +370,8 @@ def _conditional(console: Console, rules: set[str], old: OldLesson, statement: S
     """Plan a rule, because a lesson has no conditions. A learned no asks, as the gate's own proposals with a condition
     do.
     """
-    lines = lesson_lines(topic, statement.verdict)
-    if lines and statement.verdict == "deny" and topic.tool == "Bash":
-        lines = [
-            format_rule(
-                "ask",
-                {"command": topic.pattern.removesuffix(" *")} | ({"project": topic.project} if topic.project else {}),
-            )
-        ]
-    if not lines:
+    lines = [denial_line(topic)] if statement.verdict == "deny" else lesson_lines(topic)
+    if not any(lines):
         return Item("lesson", old.origin, note="it has a condition, and no rule may cover such calls in its scope")
     note = "a rule, which holds in every mode of the gate" + f"; from {old.peer}" * bool(old.peer)
     try:

@@ -10,6 +10,7 @@ import pytest
 from hypothesis import HealthCheck, given, settings
 from hypothesis import strategies as st
 
+from hive.shell.pattern import pattern_of
 from hive.shell.plain_programs import READERS, WORKERS
 from hive.unit import PERMISSION, Topic
 from node.base.config.gate_rules import InvalidRule, parse_rule_untrusted
@@ -17,7 +18,7 @@ from node.base.storage.checksummed import read_object, write_object
 from node.hooks.gate.call import Call
 from node.hooks.gate.compiled import write_session_facts
 from node.hooks.gate.danger import command_tables
-from node.hooks.gate.learned import lesson_lines, proposed_lines
+from node.hooks.gate.learned import denial_line, lesson_lines, proposed_lines
 from node.hooks.gate.plain_wildcards import plain_pattern
 from tests.fakes.decisions import decided, no, yes
 from tests.fakes.gate import corpus
@@ -346,14 +347,13 @@ def test_invalid_conditions_are_refused(pairs):
 
 
 def test_an_accepted_lesson_becomes_a_line_unless_that_would_cover_more(gate):
-    def line(pattern, stance="approve", tool="Bash", scope="global"):
-        return "".join(lesson_lines(Topic(scope, PERMISSION, tool, pattern), stance))
+    def line(pattern, tool="Bash", scope="global"):
+        return "".join(lesson_lines(Topic(scope, PERMISSION, tool, pattern)))
 
     assert line("make lint", scope="project:shop") == 'allow command="make lint" plain=yes project=shop'
     assert line("cargo test -... *") == 'allow command="cargo test *" plain=yes'
     assert line("cargo test") == 'allow command="cargo test" exact=yes'
     assert line("src/*.py", tool="Edit") == 'allow tool=Edit path="src/*.py" plain=yes'
-    assert line("rm -rf *", "deny") == 'deny command="rm -rf *"'
     assert not any(
         map(
             line,
@@ -361,6 +361,43 @@ def test_an_accepted_lesson_becomes_a_line_unless_that_would_cover_more(gate):
         )
     )
     assert not line("make", scope="language:c")
+
+
+@pytest.mark.parametrize(
+    ("tool", "subject", "also_denied", "other"),
+    [
+        ("Bash", "make ship", "cd web && /usr/bin/make ship", "make test"),
+        ("Bash", "git push -f origin main", "git push --force", "git push"),
+        ("Bash", "rm -rf build", "rm -fr src", "rm build"),
+        ("Bash", "cargo test a", "cargo test --release a", "cargo test b"),
+        ("Bash", "cd web && pytest tests/a.py", "cd web && pytest b.py", "ls"),
+        ("Bash", "sudo make install", "true; sudo make install", "make"),
+        ("Bash", "X=1 ./run.sh", "X=1 ./run.sh now", "./run.sh"),
+        ("Bash", "./send 'a \"b' # c", "./send 'a \"b' # c", "./send"),
+        ("Bash", "cat a | ./send", "cat a|./send", "cat a"),
+        ("Bash", "echo a > b", "echo a > b", "echo a"),
+        ("Bash", "./send $(cat a)", "./send $(cat a)", "cat a"),
+        ("Bash", "./send *", "./send *", "./send a"),
+        ("Read", "notes.txt", "./notes.txt", "web/notes.txt"),
+        ("Edit", "src/a.py", "src/b.py", "web/a.py"),
+        ("Write", "a?{b,c}", "a?{b,c}", "ab"),
+        ("WebFetch", "https://example.org/a", "https://example.org/b", "https://example.com/a"),
+        ("mcp__db__query", "select 1", "select 1", "select 2"),
+    ],
+)
+def test_the_rule_of_a_denied_call_meets_that_call_and_not_others(gate, tool, subject, also_denied, other):
+    pattern = pattern_of(tool, subject, denied=True)
+    gate.set(denial_line(Topic("project:shop", PERMISSION, tool, pattern)))
+    assert [gate.verdict(call, tool) for call in (subject, also_denied, other)] == ["deny", "deny", "none"]
+    assert gate.verdict(subject, "mcp__other__tool") != "deny" or tool == "Bash"
+
+
+def test_the_rule_of_a_lesson_keeps_its_project_or_language(gate):
+    for scope, verdict in (("global", "deny"), ("project:blog", "none"), ("language:rust", "none")):
+        gate.set(denial_line(Topic(scope, PERMISSION, "Bash", "make ship")))
+        assert gate.verdict("make ship") == verdict
+    gate.write("", "Cargo.toml")
+    assert gate.verdict("make ship", cwd=gate.shop / "src") == "deny"
 
 
 def test_the_sentence_of_a_proposal_counts_what_happened(gate):

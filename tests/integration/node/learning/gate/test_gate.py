@@ -7,6 +7,7 @@ import os
 from collections.abc import AsyncIterator, Callable
 from contextlib import closing
 from dataclasses import replace
+from functools import partial
 from pathlib import Path
 from types import SimpleNamespace
 from typing import Any
@@ -15,26 +16,34 @@ import pytest
 import trio
 
 from hive.knowledge import store as hive_store
+from hive.knowledge.by_hand import Statement
 from hive.knowledge.curator import Curator, open_curator
 from hive.unit import Context, Observation
 from mesh.base.clock import Now
 from mesh.base.db import Database
 from mesh.base.errors import OurFault, Refused
+from node.base.config.live import LiveSettings
+from node.base.config.settings import load_settings, remove_from_setting
+from node.base.home.paths import find_home
 from node.base.journal import store as journal_store
 from node.base.journal.journal import Journal
 from node.base.messages.tasks import AnswerBody, WaitingBody
+from node.base.operations.call import Call
 from node.hooks.decisions import record_decision
 from node.hooks.event import HookEvent
 from node.hooks.gate.call import input_for
 from node.inbox.check_answer import ALLOW, DENY
+from node.inbox.notices.rule_handlers import add_lines
 from node.inbox.records import BODY_BYTES_MAX, encode_fitting
 from node.inbox.sources.questions import PROPOSALS_MAX, Proposal
 from node.inbox.sources.sessions import Opinion
 from node.learning.gate.accepted_lines import DECLINED_MS, LINES_MAX, GateState, Line, Lines
+from node.learning.gate.accepted_rules import AcceptedRules
 from node.learning.gate.evidence import item_advice
 from node.learning.gate.gate import INTERRUPTIONS_MAX, Gate
 from node.learning.gate.prompt import ModelAnswer, Prompt
 from node.learning.gate.propose_lines import SHOWN_MAX, Proposer, starter_lines
+from node.learning.lessons.handlers import HiveHandlers
 from node.tasks.agent.prompt_format import read_question_untrusted
 from node.tasks.agent.prompts import OpenPrompt
 from tests.fakes import gate as rules
@@ -57,7 +66,13 @@ class Desk:
         )
         self.inbox = OwnSources(self.node.directory, rest, self.journal, [], self.clock)
         self.gate = Gate(self.rules.dir, self.curator, self.journal, lambda: self.mode, self.clock)
-        self.proposer = Proposer(self.gate, self.curator, self.inbox.questions, tuple)
+        self.home = find_home(str(self.rules.data), {})
+        self.live = LiveSettings(self.home, load_settings(self.home, {}), {}, lambda *_: None)
+        self.live.on_reload(lambda: self.rules.set(*self.live.current.rules))
+        self.accepted = AcceptedRules(self.home, self.live, self.gate, self.curator, self.inbox.questions)
+        self.lessons = HiveHandlers(self.curator, None, None, self.rules.dir, lambda _: [], self.accepted)
+        self.curator.on_decided[:] = [self.accepted.refresh]
+        self.proposer = Proposer(self.gate, self.curator, self.inbox.questions, tuple, self.accepted)
         self.inbox.sessions.consider = self.gate.consider
         self.curator.on_forget[:] = [self.gate.forget]
 
@@ -141,15 +156,9 @@ async def until(condition: Callable[[], object]) -> None:
 
 async def test_auto_needs_a_line_for_every_part_and_never_passes_caution(desk: Desk) -> None:
     desk.rules.set('ask command="make deploy"', 'allow command="make own"', 'allow command="git push -f" danger=yes')
-    await desk.accept(
-        'allow command="make *"', 'allow command="git *"', 'deny command="make clean"', 'ask command="make dist"'
-    )
+    await desk.accept('allow command="make *"', 'allow command="git *"')
     await desk.accept("allow tool=AskUserQuestion", "allow tool=ExitPlanMode")
-    assert [await desk.verdict(one) for one in ("make a", "make a && git log", "make a; make clean")] == [
-        "allow",
-        "allow",
-        "deny",
-    ]
+    assert [await desk.verdict(one) for one in ("make a", "make a && git log")] == ["allow", "allow"]
     asked = (
         "make a; ./b",
         "make a > b",
@@ -157,7 +166,6 @@ async def test_auto_needs_a_line_for_every_part_and_never_passes_caution(desk: D
         "git push --force",
         "make a; git push -f",
         "make deploy",
-        "make dist",
         "make own",
     )
     assert [one for one in asked if await desk.verdict(one) != "none"] == []
@@ -227,15 +235,120 @@ async def test_only_an_acceptance_on_this_machine_allows_and_its_end_stops_that_
     assert await desk.verdict("make deploy") == "none"
 
 
-async def test_a_denial_answers_only_when_accepted_and_a_correction_ends_that(desk: Desk) -> None:
+async def test_a_denial_holds_an_allow_line_back_and_is_a_rule_once_accepted(desk: Desk) -> None:
     await desk.accept('allow command="make *"')
     assert await desk.verdict("make deploy") == "allow"
     part = desk.hear("me", "make deploy", no=1)
     assert (await desk.verdict("make deploy"), desk.last()["advice"]) == ("none", "deny")
+    assert desk.rules.verdict("make deploy") == "none"
     await desk.curator.accept_all({part.key: part.unit.content_id})
-    assert await desk.verdict("make deploy") == "deny"
-    assert len(await desk.gate.correct(desk.last(), "allow")) == 1
-    assert await desk.verdict("make deploy") != "deny"
+    assert desk.rules.verdict("make deploy") == "deny"
+
+
+SHIP = 'deny command="make ship" project=shop'
+
+
+async def taught(desk: Desk, verdict: str = "deny") -> str:
+    return (await desk.curator.teach(Statement("", verdict, "Bash", "make ship", "shop"))).lesson
+
+
+@pytest.mark.parametrize(("yeses", "action"), [(0, "deny"), (1, "ask")])
+async def test_an_accepted_proposal_is_a_rule_in_every_mode_until_its_lesson_is_removed_here(
+    desk: Desk, yeses: int, action: str
+) -> None:
+    desk.mode = "advise"
+    await desk.decide("make ship", yeses)
+    await desk.decide("make ship", 3, "deny")
+    (proposal,) = await desk.proposals()
+    assert desk.rules.verdict("make ship") == "none"
+    await desk.answer(proposal)
+    assert (desk.rules.verdict("make ship"), await desk.proposals()) == (action, [])
+    await desk.lessons.forget(Call("", {"lesson": desk.curator.lessons()[0].lesson}))
+    assert (desk.live.current.rules, desk.inbox.waiting()) == ((), [])
+
+
+async def test_the_denials_of_colleagues_become_no_rule_without_a_yes(desk: Desk) -> None:
+    for name in ("ben", "cyd"):
+        await desk.curator.trust.set_level(owner(name), "high")
+        part = desk.hear(name, "make ship", no=99)
+    await desk.accepted.write()
+    assert desk.live.current.rules == ()
+    await desk.curator.accept_all({part.key: part.unit.content_id})
+    for gone in desk.curator.view.contributions(part.key):
+        desk.curator.view.remove(gone.author, gone.key)
+    await desk.accepted.write()
+    assert (desk.rules.verdict("make ship"), desk.inbox.waiting()) == ("deny", [])
+
+
+@pytest.mark.parametrize("way", ["forget", "withdraw", "mute", "approve"])
+async def test_a_person_here_ends_a_rule_with_its_lesson(desk: Desk, way: str) -> None:
+    name = await taught(desk)
+    assert desk.live.current.rules == (f"{SHIP} # accepted {name}",)
+    handlers = replace(desk.lessons, replica=desk.node.directory)
+    if way == "approve":
+        await taught(desk, "approve")
+    else:
+        await getattr(handlers, way)(Call("", {"lesson": name, "target": name}))
+    assert (desk.live.current.rules, desk.inbox.waiting()) == ((), [])
+    if way == "mute":
+        await handlers.mute(Call("", {"target": name, "undo": True}))
+    else:
+        await taught(desk)
+    assert desk.rules.verdict("make ship") == "deny"
+
+
+@pytest.mark.parametrize("is_typed_first", [True, False])
+async def test_an_equal_rule_that_was_typed_outlives_the_lesson(desk: Desk, is_typed_first: bool) -> None:
+    if not is_typed_first:
+        await taught(desk)
+    await desk.live.edit(partial(add_lines, desk.home, [SHIP], None, by_agent=False))
+    await desk.lessons.forget(Call("", {"lesson": await taught(desk)}))
+    assert desk.live.current.rules == (SHIP,)
+
+
+@pytest.mark.parametrize(("decision", "left"), [(ALLOW, ()), (DENY, (SHIP,))])
+async def test_a_lesson_that_is_removed_elsewhere_leaves_its_rule_to_a_person_here(
+    desk: Desk, decision: int, left: tuple[str, ...]
+) -> None:
+    await forget(desk.curator, await taught(desk))
+    assert desk.rules.verdict("make ship") == "deny"
+    await desk.answer(*desk.inbox.waiting(), decision)
+    await desk.accepted.write()
+    assert (desk.live.current.rules, desk.inbox.waiting()) == (left, [])
+
+
+async def test_a_removed_rule_stays_away_after_a_restart(desk: Desk) -> None:
+    await taught(desk)
+    remove_from_setting(desk.home, "rules", desk.live.current.rules[0])
+    desk.restart()
+    await desk.accepted.write()
+    assert desk.live.current.rules == ()
+
+
+async def test_no_prompt_is_answered_while_an_accepted_denial_is_no_rule(
+    desk: Desk, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    await desk.accept('allow command="make *"', SHIP)
+    before = (desk.rules.data / "gate/learned.json").read_bytes()
+    with monkeypatch.context() as patch:
+        patch.setattr("node.learning.gate.accepted_rules.IS_TRIAL", True)
+        await desk.accepted.refresh()
+    assert (desk.live.current.rules, (desk.rules.data / "gate/learned.json").read_bytes()) == ((), before)
+    assert await desk.verdict("make ship") == "none"
+    await trio.Path(desk.home.config_file).write_text("[")
+    await desk.accepted.refresh()
+    assert (len(desk.accepted.warnings()), await desk.verdict("make ship")) == (1, "none")
+    await trio.Path(desk.home.config_file).write_text("")
+    await desk.accepted.refresh()
+    assert (desk.accepted.warnings(), desk.rules.verdict("make ship")) == ((), "deny")
+    assert await desk.verdict("make a") == "allow"
+
+
+async def test_a_new_rule_does_not_hide_the_damage_of_the_file_of_lines(desk: Desk) -> None:
+    (desk.rules.data / "gate/learned.json").write_text("{")
+    desk.restart()
+    await taught(desk)
+    assert (desk.rules.verdict("make ship"), desk.gate.mode("shop")) == ("deny", "advise")
 
 
 async def test_other_people_interrupt_only_in_twos_up_to_a_cap_and_until_overridden(

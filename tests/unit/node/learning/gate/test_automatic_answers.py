@@ -52,5 +52,5 @@ async def test_a_models_word_is_an_answer_only_if_it_may_answer_and_no_person_ha
 async def test_the_starter_lines_hold_only_after_a_yes(tmp_path: Path, curator: Curator) -> None:
     gate = gate_of(tmp_path)
     for accepted in (False, True):
-        await Proposer(gate, curator, Asked(), list)._settle_starter("shop", accepted)
+        await Proposer(gate, curator, Asked(), list, None)._settle_starter("shop", accepted)
         assert bool(gate.lines.state.lines) == accepted

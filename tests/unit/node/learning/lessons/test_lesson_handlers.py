@@ -31,7 +31,7 @@ def as_agent(repository: str = "", **args: object) -> Call:
 
 @pytest.fixture
 def handlers(curator: Curator, laptop: FakeNode, tmp_path: Path) -> HiveHandlers:
-    return HiveHandlers(curator, None, laptop.directory, str(tmp_path), lambda _: [])
+    return HiveHandlers(curator, None, laptop.directory, str(tmp_path), lambda _: [], None)
 
 
 async def suggested(curator: Curator, text: str) -> Lesson:
