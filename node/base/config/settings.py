@@ -428,8 +428,8 @@ SETTINGS: tuple[Setting, ...] = (
         "advise",
         "Help at permission prompts: off, advise (suggest an answer) or auto (answer by accepted rules).",
         choices=("off", "advise", "auto"),
-        details="Accepted rules are those that HiveMesh proposed and you confirmed. Rules that you wrote and the check "
-        "for dangerous calls apply in every mode.",
+        details="Only the `allow` rules that HiveMesh proposed depend on it. All others, and the check for dangerous "
+        "calls, apply in every mode.",
     ),
     Setting(
         "gate.insights",

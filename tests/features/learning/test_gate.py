@@ -55,6 +55,16 @@ def write_yeses(
     verb(session.node, "hive.learn")
 
 
+def write_noes(session: Session, command: str, count: int) -> None:
+    """Write a transcript of denied calls, and have it read."""
+    transcript = Claude(str(uuid.uuid4()), str(session.cwd), at_ms=int(time.time() * 1000) - 10_000 * count)
+    for _ in range(count):
+        transcript.prompt()
+        transcript.denied(transcript.call("Bash", {"command": command}))
+    transcript.write(session.node.user / ".claude")
+    verb(session.node, "hive.learn")
+
+
 def test_ten_yeses_propose_a_line_that_answers_in_its_project_once_accepted(nodes: list[Node]) -> None:
     laptop, tower = nodes
     shop, blog = (Session(laptop, repository(laptop, name)) for name in ("shop", "blog"))
@@ -101,6 +111,23 @@ def test_a_deny_is_advice_on_the_other_machine_for_the_person_only(nodes: list[N
     )
     assert 0.5 < found["confidence"] < 1
     assert [(one["answer"], one["subject"]) for one in found["examples"]] == [("deny", "make deploy")]
+
+
+def test_only_a_person_on_its_machine_ends_the_rule_of_a_lesson(nodes: list[Node]) -> None:
+    laptop, tower = nodes
+    added = laptop.run("lesson", "add", "--deny", "Bash", "make wipe", "--all-projects")
+    assert 'a rule on this machine: deny command="make wipe"' in added.err
+    ((name, line),) = [(row["id"], row["line"]) for row in laptop.ask("rule", "list", "--accepted")]
+    until("tower has the lesson", lambda: name in [row["lesson"] for row in verb(tower, "hive.lessons")])
+    assert tower.ask("rule", "list") == []
+    for words in (("remove", name, "--yes"), ("mute", name), ("accept", name, "--undo")):
+        laptop.run("lesson", *words, code=5, CLAUDECODE="1")
+    tower.run("lesson", "remove", name, "--yes")
+    (item,) = until("it asks", lambda: [item for item in verb(laptop, "inbox") if line in item["command"]])
+    laptop.run("allow", item["id"], code=5, CLAUDECODE="1")
+    assert laptop.ask("rule", "test", "Bash", "make wipe")["verdict"] == "deny"
+    laptop.run("allow", item["id"])
+    assert laptop.ask("rule", "list") == laptop.ask("rule", "list", "--accepted") == []
 
 
 def test_forged_events_and_transcripts_only_propose(nodes: list[Node]) -> None:

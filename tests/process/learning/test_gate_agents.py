@@ -8,7 +8,7 @@ from pathlib import Path
 import pytest
 
 from tests.fakes.agents import Agents, Terminal, needs, open_agents
-from tests.features.learning.test_gate import write_yeses
+from tests.features.learning.test_gate import write_noes, write_yeses
 from tests.process.nodes import Node, open_network, repository, until
 from tests.process.prompts import Session, answer, decisions, proposals, verb
 
@@ -64,6 +64,41 @@ def test_ten_yeses_and_an_acceptance(machines: Machines, agent: str) -> None:
         for one in verb(laptop, "hive.lessons")
         if (one["scope"], one["pattern"]) == (f"project:{name}", "make lint")
     ] == [10]
+
+
+@needs("make")
+def test_an_accepted_denial_holds_with_bash_allowed_without_the_node_and_in_a_delegation(machines: Machines) -> None:
+    (laptop, here), (_, there) = machines
+    laptop.run("rule", "mode", "advise")
+    mill = repository(laptop, "mill")
+    (mill / "Makefile").write_text("ship wipe open:\n\t@echo canary-$@\n")
+    (mill / "go.mod").write_text("module mill\n")
+    write_noes(Session(laptop, mill), "make ship", 3)
+    laptop.run("allow", until("a rule is proposed", lambda: proposals(laptop, "mill"))[0]["id"])
+    lesson = laptop.ask("lesson", "add", "--deny", "Bash", "make wipe", "--language", "go")["lesson"]
+    assert laptop.ask("rule", "test", "Bash", "make ship", cwd=mill)["source"] == "rule"
+    prompt = "DO make ship\nDO make wipe\nDO make open"
+
+    def ran(agents: Agents) -> set[str]:
+        found = {name for name in ("ship", "wipe", "open") if agents.models.heard(f"canary-{name}")}
+        agents.models.seen.clear()
+        return found
+
+    laptop.run("delegate", "tower", "--allow", "Bash", prompt, cwd=mill)
+    assert ran(there) == {"open"}
+    laptop.end()
+    here.headless("claude", mill, prompt, "--allowedTools", "Bash")
+    assert ran(here) == {"open"}
+    laptop.up(listen=laptop.facts["listen"][0])
+
+    def logged() -> list[tuple[str, str]]:
+        rows = laptop.ask("rule", "log", "--project", "mill")
+        return [(row["subject"], row["source"]) for row in rows if row["verdict"] == "deny"]
+
+    until("the log has both", lambda: logged() == [("make ship", "rule"), ("make wipe", "rule")])
+    assert "removed the rule" in laptop.run("lesson", "remove", lesson, "--yes").err
+    here.headless("claude", mill, prompt, "--allowedTools", "Bash")
+    assert ran(here) == {"wipe", "open"}
 
 
 def test_a_deny_on_one_machine_is_advice_at_the_next_call_on_another(machines: Machines) -> None:
