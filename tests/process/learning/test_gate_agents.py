@@ -91,11 +91,11 @@ def test_an_accepted_denial_holds_with_bash_allowed_without_the_node_and_in_a_de
     assert ran(here) == {"open"}
     laptop.up(listen=laptop.facts["listen"][0])
 
-    def logged() -> list[tuple[str, str]]:
+    def logged() -> list[str]:
         rows = laptop.ask("rule", "log", "--project", "mill")
-        return [(row["subject"], row["source"]) for row in rows if row["verdict"] == "deny"]
+        return [row["because"][0]["text"] for row in rows if row["verdict"] == "deny"]
 
-    until("the log has both", lambda: logged() == [("make ship", "rule"), ("make wipe", "rule")])
+    assert logged() == ['deny command="make ship" project=mill', 'deny command="make wipe" language=go']
     assert "removed the rule" in laptop.run("lesson", "remove", lesson, "--yes").err
     here.headless("claude", mill, prompt, "--allowedTools", "Bash")
     assert ran(here) == {"wipe", "open"}

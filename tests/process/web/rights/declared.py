@@ -249,6 +249,7 @@ ITEMS: dict[str, list[Effect]] = {
     "learning/distil/consent.py": [ANSWERS_AS_USER, ANSWERS_AS_USER, ANSWERS_AS_USER],
     "learning/distil/proposals.py": [ANSWERS_AS_USER, ANSWERS_AS_USER],
     "learning/distil/still_repeated.py": [ANSWERS_AS_USER],
+    "learning/gate/accepted_rules.py": [DISMISSES, ONLY_THERE],
     "learning/gate/feature.py": [ONLY_THERE],
     "learning/gate/propose_lines.py": [ONLY_THERE, ONLY_THERE],
     "learning/lessons/departed.py": [ONLY_THERE],
