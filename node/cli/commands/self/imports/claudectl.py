@@ -9,6 +9,7 @@ import shlex
 import time
 from collections.abc import Callable, Iterator
 from contextlib import closing
+from dataclasses import replace
 from functools import cache, partial
 from pathlib import Path
 from typing import Any
@@ -370,7 +371,10 @@ def _conditional(console: Console, rules: set[str], old: OldLesson, statement: S
     """Plan a rule, because a lesson has no conditions. A learned no asks, as the gate's own proposals with a condition
     do.
     """
-    lines = [denial_line(topic)] if statement.verdict == "deny" else lesson_lines(topic)
+    if statement.verdict == "deny":
+        lines = [denial_line(replace(topic, pattern=topic.pattern.removesuffix(" *")))]
+    else:
+        lines = lesson_lines(topic)
     if not any(lines):
         return Item("lesson", old.origin, note="it has a condition, and no rule may cover such calls in its scope")
     note = "a rule, which holds in every mode of the gate" + f"; from {old.peer}" * bool(old.peer)
