@@ -42,15 +42,13 @@ from node.tasks.requester.resume import newest_task
 from node.tasks.state.context import TaskContext, TaskLocks
 from node.tasks.state.left_output import pattern_of
 from node.tasks.state.ref_store import find_by_hand, open_store
-from node.tasks.state.result import applied_ref_of
+from node.tasks.state.result import DISMISSED, applied_ref_of
 from node.tasks.state.task import REQUESTED, Key, Task
 from node.undo.replaceable import check_replaceable
 
 NOTE = "applied"
-DISMISSED = "dismissed"
-"""File in a task's folder which says that its result no longer waits to be applied."""
 DISMISSED_VERSION = "dismissed-version"
-"""The same for a terminal, whose changes go on: it has the hash of those that no longer wait."""
+"""As ``DISMISSED``, for a terminal, whose changes go on: it has the hash of those that no longer wait."""
 _TAKEN = b"taken\n"
 """Content of ``DISMISSED`` if the person did not reject the changes: they are on a branch, or in the work tree."""
 _UNDONE = "undone"

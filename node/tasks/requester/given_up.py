@@ -26,9 +26,9 @@ from node.base.system.disk import replace_file
 from node.base.system.open_at import read_file
 from node.base.wakeup import Wakeup
 from node.inbox.sources.questions import NodeQuestions, Question
-from node.tasks.apply.apply import DISMISSED
 from node.tasks.state.approval_request import command_line
 from node.tasks.state.context import TaskContext
+from node.tasks.state.result import DISMISSED
 from node.tasks.state.task import DECLINED, OUTPUT_ONLY, REQUESTED, Key, Task
 
 REASONS = ("unreachable", "expired", "unheard")

@@ -19,6 +19,8 @@ NAMED_LEFT_OUT = "left out of the result"
 """Start of the part of a worker's report that names files; without it the requester only knows that there are some."""
 COLLECTOR_EMAIL = "run@hivemesh.invalid"
 """Author's address of the commit with the changes that a task did not commit."""
+DISMISSED = "dismissed"
+"""File in a task's folder which says that its result no longer waits to be applied."""
 _FIRST = "hivemesh-result 1"
 _HEX = frozenset("0123456789abcdef")
 

@@ -106,8 +106,8 @@ def name_earlier_logins(store: str) -> str:
     for copy in list_copies(store):
         if copy.series and copy.path.endswith(OTHER_FILES) and not copy.is_screened:
             manifest = read_manifest(copy)
-            paths = {*manifest.get("files", ()), *manifest.get("sizes", ())}
-            hidden = [path for path in paths if is_home_secret(path) or path.startswith("home/.")]
+            saved = {*manifest.get("files", ()), *manifest.get("sizes", ())}
+            hidden = [path for path in saved if is_home_secret(path) or path.startswith("home/.")]
             found[copy.id] = copy, sorted(hidden, key=lambda path: (not is_home_secret(path), path))
     with_files = [id_ for id_, (_, paths) in found.items() if paths]
     with_files.sort(key=lambda id_: not is_home_secret(found[id_][1][0]))

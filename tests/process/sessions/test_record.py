@@ -90,7 +90,9 @@ def test_the_menu_records_the_chosen_session_of_another_machine(world: World, tm
         terminal.until("highlights,")
         terminal.say("q")
         assert terminal.end() == 0
-    assert "+rate = 19" in "".join(ElementTree.parse(tmp_path / "r.svg").getroot().itertext())
+    shown = "".join(ElementTree.parse(tmp_path / "r.svg").getroot().itertext())
+    assert "finished attic work" in shown
+    assert "rate = 19" not in shown
 
 
 def test_claudectl_records_the_whole_dashboard_as_a_gif(

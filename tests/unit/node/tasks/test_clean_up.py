@@ -8,12 +8,11 @@ from typing import Any
 
 from node.base.messages.agents import AgentReport, AgentSpec
 from node.base.storage.checksummed import write_object
-from node.tasks.apply.apply import DISMISSED
 from node.tasks.gc import DAY_MS, remove_orphans, sweep_old
 from node.tasks.requester.given_up import GivenUpTasks
 from node.tasks.several.watch import SupersededRuns
 from node.tasks.state.ref_store import locate_store, tidy_stores
-from node.tasks.state.result import TaskResult
+from node.tasks.state.result import DISMISSED, TaskResult
 from node.tasks.state.task import REQUESTED, WORKED, Task, TerminalState
 from node.tasks.worker.uncollected import MARK
 from node.undo.store import list_copies
