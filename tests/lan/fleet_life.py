@@ -296,7 +296,7 @@ class FleetLife:
         if host is None:
             return lambda: None
         shop, mark = guest.user / "shop", f"work{next(self._numbers)}"
-        guest.let_receive(host)
+        self._let_receive(host, guest)
         terminal = guest.ask("terminal", "new", host.name, cwd=shop)["terminal"]
         enter(host, terminal, f"echo {mark} > typed.txt; echo $((6 * 7))=")
         wait_for(host, terminal, "42=")
@@ -478,6 +478,11 @@ class FleetLife:
                 assert {name: (folder / command[-1] / name).read_text().strip() for name in files} == files
                 assert f"+{min(files.values())}" in git(host, folder, *shlex.split(said.partition(": git ")[2]))
 
+    def _let_receive(self, host: Node, guest: Node) -> None:
+        """Give the yes to a host that is not trusted; one that has a shell on the guest must need none."""
+        if host in self.scripted or not self._has_shell(guest, host):
+            guest.let_receive(host)
+
     def _check_rights(self, host: Node, guest: Node) -> None:
         """Try a run, and one with the whole account, which needs the right to terminals; but only if the answer
         should differ from the last one.
@@ -486,7 +491,7 @@ class FleetLife:
         if self._tried.get((host, guest)) == self._has_shell(host, guest):
             return
         self._tried[host, guest] = self._has_shell(host, guest)
-        guest.let_receive(host)
+        self._let_receive(host, guest)
         for options in ((), ("--as-me",)):
             task = guest.ask("run", host.id, "--detach", *options, "--", "true")["task"]
             [state] = until(

@@ -303,5 +303,6 @@ def test_tasks_outlive_an_update_of_the_program_under_them(fleet: Fleet, tmp_pat
 
     # The conversation from before both updates goes on.
     until("they are linked", lambda: laptop.sees(mini))
+    laptop.let_receive(mini)
     assert "remember this" in laptop.run("say", fleet.tasks["agent"], "and this").out
     assert laptop.ask("task", "list")[0]["continues"] == fleet.tasks["agent"]
