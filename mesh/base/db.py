@@ -28,6 +28,8 @@ if TYPE_CHECKING:
 
 Connection = apsw.Connection
 SqlError = apsw.Error
+Schema = Sequence[str | Callable[[Connection], None]]
+"""One step per version, oldest first: an SQL script, or a function for data that SQL cannot convert."""
 T = TypeVar("T")
 P = ParamSpec("P")
 
@@ -110,7 +112,7 @@ def fault_of(error: apsw.Error, path: Path) -> Exception:
     return error
 
 
-def _connect(path: Path, schema: Sequence[str], *, durable: bool, check_later: bool) -> apsw.Connection:
+def _connect(path: Path, schema: Schema, *, durable: bool, check_later: bool) -> apsw.Connection:
     """Open, check and migrate a database; the caller translates errors. A file that is refused stays unchanged."""
     connection = apsw.Connection(str(path))
     try:
@@ -122,9 +124,7 @@ def _connect(path: Path, schema: Sequence[str], *, durable: bool, check_later: b
     return connection
 
 
-def _prepare(
-    connection: apsw.Connection, path: Path, schema: Sequence[str], *, durable: bool, check_later: bool
-) -> None:
+def _prepare(connection: apsw.Connection, path: Path, schema: Schema, *, durable: bool, check_later: bool) -> None:
     connection.set_busy_timeout(BUSY_TIMEOUT_MS)
     if not connection.execute("PRAGMA auto_vacuum").get:
         # Holds for a new file, and for an older one from its next VACUUM on.
@@ -176,8 +176,8 @@ def note_fault(error: apsw.Error, path: Path) -> Exception:
     return fault
 
 
-def _migrate(connection: apsw.Connection, path: Path, schema: Sequence[str], *, durable: bool) -> None:
-    """Bring the schema up to date: one script per version, all in one transaction."""
+def _migrate(connection: apsw.Connection, path: Path, schema: Schema, *, durable: bool) -> None:
+    """Bring the schema up to date: one step per version, all in one transaction."""
     if connection.execute("PRAGMA user_version").get == len(schema):
         return
     connection.execute("BEGIN IMMEDIATE")
@@ -185,8 +185,11 @@ def _migrate(connection: apsw.Connection, path: Path, schema: Sequence[str], *, 
         version = connection.execute("PRAGMA user_version").get
         if version > len(schema):
             raise _too_new(path, len(schema), durable=durable)
-        for script in schema[version:]:
-            connection.execute(script, can_cache=False)  # It never runs again.
+        for step in schema[version:]:
+            if isinstance(step, str):
+                connection.execute(step, can_cache=False)  # It never runs again.
+            else:
+                step(connection)
         connection.execute(f"PRAGMA user_version={len(schema)}")
     except BaseException:
         # A full or failing disk ends the transaction by itself; a second rollback would hide the reason.
@@ -381,7 +384,7 @@ class Database:
 
     Args:
         path: The file; created with mode 0600 in an existing directory.
-        schema: One script per version, oldest first. Scripts are never edited, only added.
+        schema: Its steps are never edited, only added.
         durable: True: a commit waits for the disk (FULL). False: it survives a crash of the process only (NORMAL).
         check_later: A large file is opened without reading all of it, unless it is migrated; the caller runs
             :func:`check_in_thread`.
@@ -392,7 +395,7 @@ class Database:
         OurFault: It cannot be opened or written.
     """
 
-    def __init__(self, path: Path, schema: Sequence[str], *, durable: bool = True, check_later: bool = False) -> None:
+    def __init__(self, path: Path, schema: Schema, *, durable: bool = True, check_later: bool = False) -> None:
         self.path = path
         _refuse_network_disk(path)
         is_new = False

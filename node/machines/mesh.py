@@ -55,6 +55,7 @@ from node.machines.absences import Absences
 from node.machines.handshake import HandshakeFactory
 from node.machines.reachability import Reachability
 from node.machines.state_files import keep_damaged_state_files
+from node.machines.update.databases import copies_to_stamp
 from node.tasks.state import store as task_store
 from node.tasks.state.task import WORKED
 from query.access.grant_store import Register
@@ -216,7 +217,8 @@ async def open_mesh(live: LiveSettings, home: Home, guard: CallerGuard, end: Cal
     PLAIN_PROXY.set(read_proxy(os.environ, load_proxy(home), scheme="http"))
     identity, database = _identity(home, settings)
     with closes(database), _open_stores(home, database) as (databases, grants):
-        mark = RestoreMarkFile(home.mark_file, base32(identity.node_id), stamped_databases(home))
+        stamped = [*stamped_databases(home), *copies_to_stamp(home)]
+        mark = RestoreMarkFile(home.mark_file, base32(identity.node_id), stamped)
         listeners, bound = await _listen(settings)
         reach = Reachability(bound, settings.advertise)
         links: dict[NodeId, HeldLink] = {}

@@ -2,25 +2,19 @@
 
 from __future__ import annotations
 
-from contextlib import suppress
 from functools import partial
 
-from mesh.base.errors import Damaged
 from node.base.features import Node
 from node.machines.managed import MANAGED_NOTE, open_note
-from node.migrations.clone_answers import migrate_clone_answers
 from node.migrations.refs import take_over_refs
 from node.migrations.rights import migrate_notes, migrate_rights
 from node.tasks.feature import REF_STORES
 from node.tasks.state.context import RefStores
-from node.tasks.state.store import TaskStore
 
 
 async def migrate_home(node: Node) -> None:
     """Run the migrations, before any feature opens."""
     await migrate_rights(node)
-    with suppress(Damaged):  # Then no task reads an answer either.
-        await migrate_clone_answers(TaskStore(node.databases["tasks.db"]))
     note = open_note(node)
     await migrate_notes(node, note)
     node.give(MANAGED_NOTE, note)

@@ -9,7 +9,7 @@ import dataclasses
 import os
 import sys
 from collections.abc import AsyncGenerator, AsyncIterator, Awaitable, Callable, Iterator, Mapping
-from contextlib import asynccontextmanager, closing, contextmanager, suppress
+from contextlib import asynccontextmanager, closing, contextmanager, nullcontext, suppress
 from dataclasses import replace
 from functools import partial, reduce
 from pathlib import Path
@@ -51,6 +51,7 @@ from node.base.peers.purposes import (
 from node.base.peers.serving import listen, serve
 from node.base.projects.of_task import identity_of_task
 from node.base.supervisor import run_supervised
+from node.base.system.build import IS_TRIAL
 from node.base.system.free_space import FreeBytes, free_bytes
 from node.base.system.inhibit_sleep import SleepInhibitor, holder_of
 from node.inbox.inbox import Inbox
@@ -604,11 +605,13 @@ async def open_tasks(
         explain_absence=explain_absence,
         questions=questions,
     )
-    await _adopt_copied_folders(context)
+    if not IS_TRIAL:
+        await _adopt_copied_folders(context)
     follow_repositories(context)
     await context.probe.look()
     tasks = Tasks(context, journal, inbox, ended)
-    async with _run_services(tasks, loopback):
+    # If an update is taken back, so is tasks.db, and the old version must find each task's folder as that describes it.
+    async with nullcontext() if IS_TRIAL else _run_services(tasks, loopback):
         yield tasks
 
 

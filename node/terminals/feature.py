@@ -16,6 +16,7 @@ from node.base.operations.operation import Operation
 from node.base.peers.machine_names import find_machine
 from node.base.peers.purposes import PURPOSE_LOOK
 from node.base.supervisor import Supervisor
+from node.base.system.build import IS_TRIAL
 from node.base.system.processes import start_time
 from node.hooks.feature import HOOKS
 from node.sessions.feature import FLEET, WATCHER
@@ -180,9 +181,10 @@ def _open_commands(node: Node, nursery: Supervisor) -> OrderHandlers:
     node.wrap(replies.TASK, handlers.task)
     node.wrap(replies.LOGS, handlers.follow)
     node.wrap(replies.WAIT, handlers.follow)
-    host.start(resume_lost=node.live.current.terminals_after_boot == "resume")
-    nursery.keep_running("terminals", orders.run)
-    nursery.keep_running("terminals", handlers.run)
+    if not IS_TRIAL:  # What they write to tasks.db would be lost if the update is taken back.
+        host.start(resume_lost=node.live.current.terminals_after_boot == "resume")
+        nursery.keep_running("terminals", orders.run)
+        nursery.keep_running("terminals", handlers.run)
     return handlers
 
 

@@ -44,7 +44,9 @@ def make_context(folder: Path):
         now_ms=lambda: int(time.time() * 1000),
         own_git=Git(environ, time_limit_s=120, trusted_home=True),
         isolated_git=Git(environ, time_limit_s=120, trusted_home=False),
-        store=SimpleNamespace(has_agreed_setup=agreed.__contains__, agree_setup=agree, agreed_setups=lambda _: []),
+        store=SimpleNamespace(
+            has_agreed_setup=agreed.__contains__, agree_setup=agree, database=SimpleNamespace(read=lambda *_: None)
+        ),
     )
 
 

@@ -9,17 +9,16 @@ from pathlib import Path
 from types import SimpleNamespace
 from typing import Any
 
-import trio
-
-from node.migrations.clone_answers import migrate_clone_answers
 from node.tasks.requester.clone_answer import asked_id, load_answer
 from node.tasks.requester.file_rule import Kind, Use, goes
+from node.tasks.state.store import TaskStore
 from tests.released.installation import V0_9_0
 from tests.released.wheels import built
+from tests.unit.node.migrations.test_tasks_db import migrated
 from tests.unit.node.tasks.test_file_rule import MACHINES
 
 SECRETS = [".env", "log/app.3.log", "caf\udce9.db"]
-# The last release stores random answers, also in the forms of 0.3.0 and 0.4.0, and says how it reads them.
+# 0.9.0 stores random answers, also in the forms of 0.3.0 and 0.4.0, and says how it reads them.
 RELEASE = """
 import json, random, sys, trio
 from types import SimpleNamespace
@@ -75,26 +74,16 @@ print(json.dumps([trio.run(case, random.Random(seed)) for seed in range(300)]))
 """
 
 
-class Rows(set[bytes]):
-    def agreed_setups(self, start: bytes) -> list[bytes]:
-        return sorted(row for row in self if start <= row < start + b"\xff")
-
-    async def replace_agreed_setups(self, old: list[bytes], new: list[bytes]) -> None:
-        self.difference_update(old)
-        self.update(new)
-
-
 def test_the_answers_of_all_releases_keep_their_meaning_and_give_agents_nothing(tmp_path: Path):
     members = [MACHINES["mini"], MACHINES["tower"]]
     program = f"import sys; sys.path.insert(0, {str(built(V0_9_0) / 'hivemesh/packages')!r})\n{RELEASE}"
     given = json.dumps([[member.node.hex() for member in members], SECRETS])
     cases = json.loads(subprocess.check_output([sys.executable, "-c", program], input=given, text=True, cwd=tmp_path))
     clone: Any = SimpleNamespace(objects="/src/shop/.git/objects", repository_id=b"shop")
-    for texts, expected in cases:
-        store: Any = Rows(map(bytes.fromhex, texts))
-        trio.run(migrate_clone_answers, store)
-        assert all(row.startswith((b"clone answer ", b"clone named ")) for row in store)
-        answer = load_answer(store, clone)
+    for number, (texts, expected) in enumerate(cases):
+        with migrated(tmp_path / f"{number}.db", map(bytes.fromhex, texts)) as database:
+            assert database.reader.execute("SELECT * FROM agreed_setup").fetchall() == []
+            answer = load_answer(TaskStore(database), clone)
         assert {
             "options": [answer.install, answer.keep_dirty, answer.as_me, answer.auto],
             "ports": answer.ports or [],

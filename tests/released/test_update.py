@@ -33,13 +33,13 @@ from tests.released.installation import RELEASED, V0_1_0, Installation, chosen, 
 from tests.released.updates import (
     BRIEF,
     MIGRATING,
+    POINTS,
     WAIT_S,
-    Edits,
     Pair,
     at_start,
+    mortal,
     open_pair,
     pid_of,
-    replacing,
     status,
     variant,
 )
@@ -223,45 +223,6 @@ def test_a_relay_takes_an_older_version_unless_its_databases_are_too_new_and_can
         pair.laptop.run("config", "set", "updates", "mine")
         refused = Pair(pair.network, pair.mini, pair.laptop, pair.root).offer(variant("7.0.1"), to="laptop")
         assert (refused["state"], "role member" in refused["reason"]) == ("refused", True)
-
-
-POINTS = {
-    "staged": ("receiver.py", "            await trio.to_thread.run_sync(write_plan,", "failed"),
-    "planned": ("receiver.py", "            ask_restart(self.home, lock)", "taken_back"),
-    "copying": ("databases.py", "    sync(folder.parent)", "taken_back"),
-    "linked": ("trial.py", '            return ""', "taken_back"),
-    "tried": ("trial.py", "        if not failure:", "taken_back"),
-    "restoring": ("databases.py", "            restored.append(", "taken_back"),
-    "restored": ("trial.py", "        installation.plan_file.unlink()", "taken_back"),
-    "decided": ("swap.py", "    if not mark.exists()", "updated"),
-    "no-packages": ("swap.py", "    new.rename(present)", "updated"),
-    "old-launcher": ("swap.py", "    if (launcher :=", "updated"),
-    "no-metadata": ("swap.py", "        about.rename(", "updated"),
-    "swapped": ("swap.py", "    shutil.rmtree(work,", "updated"),
-}
-
-
-def mortal() -> list[Edits]:
-    """Have a version kill its process at each point for which the user's folder has a file, once. It cannot exchange
-    folders in one step.
-    """
-    edits: list[Edits] = [
-        {
-            "node/machines/update/swap.py": lambda text: text.replace(
-                'hasattr(libc, "rename', 'hasattr(libc, "no_rename'
-            )
-        },
-        BRIEF,
-    ]
-    for point, (path, line, _) in POINTS.items():
-        kill = (
-            f"import os as _os; _os.path.exists(_at := _os.path.expanduser('~/{point}')) and (_os.unlink(_at), "
-            "_os.kill(_os.getpid(), 9))"
-        )
-        edits.append(
-            {f"node/machines/update/{path}": replacing(f"\n{line}", f"\n{line[: -len(line.lstrip())]}{kill}\n{line}")}
-        )
-    return edits
 
 
 @pytest.fixture(scope="module")

@@ -49,6 +49,45 @@ BRIEF: Edits = {"node/machines/update/trial.py": replacing("STEADY_S = 2.0", "ST
 """Ends this version's trial of another one as soon as that has linked."""
 
 
+POINTS = {
+    "staged": ("receiver.py", "            await trio.to_thread.run_sync(write_plan,", "failed"),
+    "planned": ("receiver.py", "            ask_restart(self.home, lock)", "taken_back"),
+    "copying": ("databases.py", "    sync(folder.parent)", "taken_back"),
+    "linked": ("trial.py", '            return ""', "taken_back"),
+    "tried": ("trial.py", "        if not failure:", "taken_back"),
+    "restoring": ("databases.py", "            restored.append(", "taken_back"),
+    "restored": ("trial.py", "        installation.plan_file.unlink()", "taken_back"),
+    "decided": ("swap.py", "    if not mark.exists()", "updated"),
+    "no-packages": ("swap.py", "    new.rename(present)", "updated"),
+    "old-launcher": ("swap.py", "    if (launcher :=", "updated"),
+    "no-metadata": ("swap.py", "        about.rename(", "updated"),
+    "swapped": ("swap.py", "    shutil.rmtree(work,", "updated"),
+}
+
+
+def mortal(*, is_brief: bool = True) -> list[Edits]:
+    """Have a version kill its process at each point for which the user's folder has a file, once. It cannot exchange
+    folders in one step.
+    """
+    edits: list[Edits] = [
+        {
+            "node/machines/update/swap.py": lambda text: text.replace(
+                'hasattr(libc, "rename', 'hasattr(libc, "no_rename'
+            )
+        },
+        BRIEF if is_brief else {},
+    ]
+    for point, (path, line, _) in POINTS.items():
+        kill = (
+            f"import os as _os; _os.path.exists(_at := _os.path.expanduser('~/{point}')) and (_os.unlink(_at), "
+            "_os.kill(_os.getpid(), 9))"
+        )
+        edits.append(
+            {f"node/machines/update/{path}": replacing(f"\n{line}", f"\n{line[: -len(line.lstrip())]}{kill}\n{line}")}
+        )
+    return edits
+
+
 @functools.cache
 def _checkout() -> tuple[bytes, list[str]]:
     """Return the checkout's wheel, and the rows of its list of files."""

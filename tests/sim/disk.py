@@ -6,7 +6,7 @@ What is committed with full durability survives a crash; what is committed witho
 from __future__ import annotations
 
 import threading
-from collections.abc import Callable, Sequence
+from collections.abc import Callable
 from pathlib import Path
 from typing import Any, TypeVar
 
@@ -86,7 +86,7 @@ class InlineDatabase(Database):
         durable: Whether commits wait for the disk.
     """
 
-    def __init__(self, disk: Disk, name: str, schema: Sequence[str], *, durable: bool = True) -> None:
+    def __init__(self, disk: Disk, name: str, schema: db.Schema, *, durable: bool = True) -> None:
         self.path = Path(f"/simulated/{name}")
         self._disk, self._name = disk, name
         held = disk.connections.get(name)

@@ -6,7 +6,7 @@
 from __future__ import annotations
 
 import logging
-from collections.abc import Callable, Sequence
+from collections.abc import Callable
 from contextlib import suppress
 from functools import partial
 from importlib import import_module
@@ -14,7 +14,7 @@ from pathlib import Path
 from typing import Protocol, TypeVar
 
 from hive.knowledge import mark_store
-from mesh.base.db import CHECKED_AT_OPEN_BYTES_MAX, Database, check_readable, suspect_mark
+from mesh.base.db import CHECKED_AT_OPEN_BYTES_MAX, Database, Schema, check_readable, suspect_mark
 from mesh.base.errors import Damaged, MeshError, OurFault
 from mesh.base.readonly_db import read_once
 from mesh.replica import store
@@ -37,9 +37,9 @@ class Closes(Protocol):
 T = TypeVar("T", bound=Closes)
 
 
-def schema_of(name: str) -> Sequence[str]:
+def schema_of(name: str) -> Schema:
     """Import the schema of a declared database."""
-    schema: Sequence[str] = import_module(DATABASES[name].schema).SCHEMA
+    schema: Schema = import_module(DATABASES[name].schema).SCHEMA
     return schema
 
 

@@ -19,6 +19,7 @@ from node.base.features import Feature, Node
 from node.base.operations.operation import Operation
 from node.base.peers.record_readers import make_brake_sealer
 from node.base.supervisor import Supervisor, run_supervised
+from node.base.system.build import IS_TRIAL
 from node.base.wakeup import Wakeup
 from node.hooks.plugins.content import saved_input
 from node.inbox.feature import INBOX
@@ -84,7 +85,8 @@ def _open(node: Node, nursery: Supervisor) -> QuotaTracker:
     at_limit = LimitQuestions(file, questions, partial(_load_hand_over, node), nursery, due.set, is_alone)
     say = node.get(SAY).delivery
     resumer = Resumer(node.get(WATCHER), tracker, questions, at_limit, node.get(DIALOGS), say, partial(is_held, node))
-    nursery.start_soon(_run_sessions, node, SessionMeter(node.get(WATCHER), tracker), resumer, due)
+    if not IS_TRIAL:  # A hand-over makes a task.
+        nursery.start_soon(_run_sessions, node, SessionMeter(node.get(WATCHER), tracker), resumer, due)
     return tracker
 
 

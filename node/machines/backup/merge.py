@@ -25,6 +25,9 @@ from node.base.storage.checksummed import read_object, write_object
 from node.base.storage.restore_mark import STARTS_MAX, RestoreMark, read_mark, write_mark
 from node.base.storage.restore_swap import MARK, copy_private
 from node.machines.backup.copies import Standing, opened, public_key_in, standing_of
+from node.tasks.requester.clone_answer import decode_answer, encode_answer
+from node.tasks.requester.merge_answers import with_noes
+from node.tasks.state import clone_tables
 from node.tasks.state import store as task_store
 from node.tasks.state.task import REQUESTED, WORKED, folder_name, with_end
 from query.access.grant_store import Register
@@ -36,7 +39,6 @@ _KEY = "side, requester, task, attempt"
 _LATER_ROWS = {
     # A task that ended is final, whichever of the two knows of it. Replacing a task deletes its transitions.
     # A job's later state is the one that fits its tasks and refs; replacing a job deletes its other rows.
-    # A clone has one answer, whose row begins with 45 bytes that name the clone. A later no must replace a yes.
     "tasks.db": f"""
         INSERT OR REPLACE INTO main.task SELECT * FROM later.task
             WHERE final OR terminal <> x'' OR ({_KEY}) NOT IN (SELECT {_KEY} FROM main.task);
@@ -44,9 +46,10 @@ _LATER_ROWS = {
         INSERT OR REPLACE INTO main.job SELECT * FROM later.job;
         INSERT INTO main.job_action SELECT * FROM later.job_action ORDER BY rowid;
         INSERT INTO main.job_task SELECT * FROM later.job_task;
-        DELETE FROM main.agreed_setup WHERE substr(id, 1, 13) = CAST('clone answer ' AS BLOB)
-            AND substr(id, 1, 45) IN (SELECT substr(id, 1, 45) FROM later.agreed_setup);
         INSERT OR IGNORE INTO main.agreed_setup SELECT * FROM later.agreed_setup;
+        INSERT OR IGNORE INTO main.named_path SELECT * FROM later.named_path;
+        INSERT OR IGNORE INTO main.shown_note SELECT * FROM later.shown_note;
+        INSERT OR IGNORE INTO main.pending_deletion SELECT * FROM later.pending_deletion;
         INSERT OR REPLACE INTO main.hold SELECT theirs.* FROM later.hold AS theirs LEFT JOIN main.hold AS ours USING (id)
             WHERE ours.id IS NULL OR (theirs.round, theirs.ended) > (ours.round, ours.ended);
         """,  # noqa: E501
@@ -157,6 +160,9 @@ def merge_history(new: Path, now: Path, tasks_dir: Path, clock: Now, *, same: bo
         if same and (now / name).exists():
             with opened(new, name) as database:
                 database.write_now(partial(_take_rows, now / name, statements))
+    if same and (now / "tasks.db").exists():
+        with opened(new, "tasks.db") as database, opened(now, "tasks.db") as later:
+            database.write_now(_take_answers, later.read(clone_tables.all_answers))
     if same and (now / "hive.db").exists():
         with opened(new, "hive.db") as database, opened(now, "hive.db") as later:
             forgettings = later.read(mark_store.read).forgettings.values()
@@ -183,6 +189,15 @@ def _close_terminals(tasks_dir: Path, connection: Connection) -> None:
 def _take_rows(later: Path, statements: str, connection: Connection) -> None:
     connection.execute("ATTACH ? AS later", (str(later),))
     connection.execute(statements)
+
+
+def _take_answers(connection: Connection, later: dict[bytes, str]) -> None:
+    """Take over the clones' later answers, and keep every no of the backup."""
+    for clone, text in later.items():
+        answer = decode_answer(text)
+        if saved := clone_tables.get_answer(connection, clone):
+            answer = with_noes(answer, decode_answer(saved))
+        clone_tables.put_answer(connection, clone, encode_answer(answer))
 
 
 def _end_tasks(now_ms: int, connection: Connection) -> int:

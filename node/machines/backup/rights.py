@@ -24,6 +24,7 @@ from node.learning.gate.accepted_lines import Lines
 from node.machines.backup.copies import open_mesh, opened, public_key_in
 from node.sessions.share.levels import LEVELS
 from node.sessions.share.table import LESSONS, ShareTable
+from node.tasks.state.clone_tables import all_answers
 from node.tasks.state.clusters import ClusterTable
 from query.access import tables as grant_tables
 
@@ -182,3 +183,5 @@ def _setups(folder: Path) -> Iterator[Right]:
             lambda connection: connection.execute("SELECT hex(id) FROM agreed_setup").fetchall()
         ):
             yield Right("trust", f"in the setup script {str(setup)[:8].lower()}")
+        for clone, answer in database.read(all_answers).items():
+            yield Right("trust", f"by your answers for the clone {clone.hex()[:8]}", content_id(answer.encode()))

@@ -11,6 +11,7 @@ from mesh.base.db import copy_database, read_schema_version, restore_database, s
 from mesh.base.errors import Damaged, OurFault
 from node.base.home.files import DATABASES
 from node.base.home.paths import Home
+from node.base.system.build import IS_TRIAL
 from node.base.system.free_space import free_bytes
 from node.machines.update.attempt import COPIES, update_path
 
@@ -72,6 +73,16 @@ def restore_migrated(home: Home) -> list[str]:
         # The trial's own copy of this format; what is forgotten later would stay in it.
         path.with_name(f"{path.name}.version-{version}").unlink(missing_ok=True)
     return restored
+
+
+def copies_to_stamp(home: Home) -> list[Path]:
+    """List the copies that a version on trial stamps like its databases, so that their return counts as no restore.
+
+    A restore logs out all phones and stops the jobs. That is needless for ``tasks.db``: a trial leaves the tasks alone,
+    and the holds that it learns of are read from ``mesh.db`` again.
+    """
+    copy = update_path(home, COPIES) / "tasks.db"
+    return [copy] if IS_TRIAL and copy.exists() else []
 
 
 def discard_copies(home: Home) -> None:

@@ -20,6 +20,7 @@ from mesh.base.names import TaskId, base32
 from node.base.config.sandbox_paths import is_below
 from node.base.git.repository import Repository
 from node.tasks.requester.private_files import is_log
+from node.tasks.state import clone_tables
 from node.tasks.state.context import TaskContext
 from node.tasks.state.store import TaskStore
 from node.tasks.state.task import REQUESTED, Key
@@ -99,24 +100,21 @@ def asked_id(path: str) -> str:
     return digest(os.fsencode(path), size=8).hex()
 
 
+def decode_answer(text: str | bytes) -> CloneAnswer:
+    """Convert an answer from its stored JSON."""
+    fields = json.loads(text)
+    return CloneAnswer(**fields | {name: Machines(**fields[name]) for name in ("folder", "agents_folder")})
+
+
+def encode_answer(answer: CloneAnswer) -> str:
+    """Convert an answer to its stored JSON."""
+    return json.dumps(asdict(answer))
+
+
 def load_answer(store: TaskStore, repository: Repository) -> CloneAnswer:
     """Read a clone's answer."""
-    return read_answer(store, _clone_id(repository)) or CloneAnswer()
-
-
-def read_answer(store: TaskStore, clone: bytes) -> CloneAnswer | None:
-    """Read the answer of the clone with an id; None if none was ever stored."""
-    if rows := _rows(store, "answer", clone):
-        fields = json.loads(rows[0])
-        return CloneAnswer(**fields | {name: Machines(**fields[name]) for name in ("folder", "agents_folder")})
-    return None
-
-
-async def write_answer(store: TaskStore, clone: bytes, answer: CloneAnswer, replaced: Collection[bytes] = ()) -> None:
-    """Commit the answer of the clone with an id, and delete some other rows with it."""
-    start = _start("answer", clone)
-    old = [*store.agreed_setups(start), *replaced]
-    await store.replace_agreed_setups(old, [start + json.dumps(asdict(answer)).encode()])
+    text = store.database.read(clone_tables.get_answer, _clone_id(repository))
+    return decode_answer(text) if text else CloneAnswer()
 
 
 @asynccontextmanager
@@ -131,7 +129,7 @@ async def changing_answer(
         if forgets:
             answer = CloneAnswer(kept=answer.kept)
         yield answer
-        await write_answer(store, clone, answer)
+        await store.database.write(clone_tables.put_answer, clone, encode_answer(answer))
     if context.questions is not None and (answer.folder, answer.agents_folder) != before:
         context.questions.withdraw(inbox_key(repository))
 
@@ -149,22 +147,22 @@ async def after_no(context: TaskContext, repository: Repository, paths: Collecti
 
 async def first_named(store: TaskStore, repository: Repository, names: Collection[str]) -> list[str]:
     """Return those of some sent paths that no note of a clone has named; from now on they count as named."""
-    start = _start("named", _clone_id(repository))
-    named = set(store.agreed_setups(start)) if names else set()
-    rows = {name: start + b":" + digest(os.fsencode(f"sent {name}"), size=8) for name in names}
-    new = [name for name, row in rows.items() if row not in named]
+    clone = _clone_id(repository)
+    named = store.database.read(clone_tables.named_paths, clone) if names else set()
+    digests = {name: digest(os.fsencode(f"sent {name}"), size=8) for name in names}
+    new = [name for name in digests if digests[name] not in named]
     if new and len(named) < NAMED_MAX:
         with suppress(MeshError):  # On a full disk they are named again.
-            await store.replace_agreed_setups([], [rows[name] for name in new])
+            await store.database.write(clone_tables.add_named_paths, clone, [digests[name] for name in new])
     return new
 
 
 async def is_first_note(store: TaskStore, top: bytes, note: str) -> bool:
     """Return True once for each work tree, for a note that must not follow every run."""
-    id_ = b"clone note " + digest(top + b"\0" + note.encode(), size=16)
-    if store.has_agreed_setup(id_):
+    id_ = digest(top + b"\0" + note.encode(), size=16)
+    if store.database.read(clone_tables.has_shown_note, id_):
         return False
-    await store.agree_setup(id_)
+    await store.database.write(clone_tables.add_shown_note, id_)
     return True
 
 
@@ -172,12 +170,3 @@ def _clone_id(repository: Repository) -> bytes:
     """Name a clone with all its work trees; another repository at the same path has another name."""
     place = os.fsencode(os.path.realpath(repository.objects))
     return digest(place + b"\0" + (repository.repository_id or b""), person=b"hivemesh-clone")
-
-
-def _start(kind: str, clone: bytes) -> bytes:
-    return f"clone {kind} ".encode() + clone
-
-
-def _rows(store: TaskStore, kind: str, clone: bytes) -> list[bytes]:
-    start = _start(kind, clone)
-    return [row.removeprefix(start) for row in store.agreed_setups(start)]

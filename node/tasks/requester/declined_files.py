@@ -27,9 +27,9 @@ from node.tasks.requester.ignored_here import list_files, list_ignored
 from node.tasks.requester.send_pack import sent_tree
 from node.tasks.requester.tracked_files import read_blob_id, read_once, tracked_lister
 from node.tasks.requester.whole_folder import FOLDER_BYTES_MAX, find_withheld, mark_of
+from node.tasks.state.clone_tables import pending_deletions
 from node.tasks.state.context import TaskContext
 from node.tasks.state.left_output import parents
-from node.tasks.state.space_signals import DROP_ROW
 from node.tasks.state.task import DECLINED, Task
 
 _refusal = partial(Refused, reason=DECLINED, hint="start a new task")
@@ -44,8 +44,9 @@ async def check_files(context: TaskContext, task: Task, worker: NodeId, *, needs
     if needs_clone or await run_sync(os.path.lexists, task.origin):
         repository = await find_repository(context.own_git, Path(os.fsdecode(task.origin)))
     if repository is None:
-        # The answer cannot be found without the work tree, but each no leaves this row.
-        if extra and context.store.agreed_setups(DROP_ROW + context.me + extra.source):
+        # The answer cannot be found without the work tree, but each no leaves a deletion that waits.
+        pending = context.store.database.read(pending_deletions)
+        if extra and any(deletion.node == context.me and deletion.source == extra.source for deletion in pending):
             raise _refusal("you have declined files that the task may have, and its work tree is gone")
         return
     answer = load_answer(context.store, repository)

@@ -15,7 +15,6 @@ from pathlib import Path
 import trio
 
 from mesh.base.errors import MeshError
-from mesh.base.names import NodeId
 from node.base.git.repository import Repository
 from node.base.messages.space import SPACE_MESSAGES, DropSent
 from node.base.peers.asking import ask
@@ -26,8 +25,8 @@ from node.tasks.requester.declined_files import in_tree
 from node.tasks.requester.extra_files import source_of
 from node.tasks.requester.file_rule import takes_folder
 from node.tasks.requester.tracker import TaskTracker
+from node.tasks.state.clone_tables import Deletion, add_deletions, pending_deletions, remove_deletion
 from node.tasks.state.context import TaskContext
-from node.tasks.state.space_signals import DROP_ROW
 from node.tasks.state.task import REQUESTED
 from node.tasks.worker.in_place import find_untouched, read_in_place
 from node.tasks.worker.listed_paths import delete_paths
@@ -38,7 +37,6 @@ from node.tasks.worker.workspace_parts import WORKSPACE
 
 RETRY_S = 10.0
 ANSWER_S = 20.0
-_NODE_BYTES = 16
 _TREES = bytes(16)
 """The ``source`` that stands for the trees of a project."""
 
@@ -48,23 +46,24 @@ async def drop_everywhere(
 ) -> list[str]:
     """Carry out a no that was just stored, which may name some paths; returns notes about the copies that remain."""
     context.space.checked = {}
-    rows: set[bytes] = set()
-    project = repository.project.encode()
+    rows: set[Deletion] = set()
+    project = repository.project
     source = source_of(context, repository.top)
     # Caches outlast the records of their tasks, so it is no longer known which machines got these.
     if context.mirrors.for_extra_files(context.directory.me.owner, b"", source).folder.exists():
         nodes = [member.node for member in context.directory.members() if takes_folder(member)]
-        rows = {DROP_ROW + node + source + project for node in (*nodes, context.me)}
+        rows = {Deletion(node, source, project) for node in (*nodes, context.me)}
     for task in context.store.of_project(repository.project):
         if not task.origin or task.spec.repository != repository.repository_id:
             continue
-        extra, of_trees = task.spec.extra_files, DROP_ROW + task.worker + _TREES + project
+        extra = task.spec.extra_files
+        of_trees = Deletion(task.worker, _TREES, project)
         if extra and extra.commit and extra.lasting:
-            rows |= {DROP_ROW + node + extra.source + project for node in (task.worker, context.me)}
+            rows |= {Deletion(node, extra.source, project) for node in (task.worker, context.me)}
         with suppress(MeshError):  # Its tree is no longer stored.
             if of_trees not in rows and await in_tree(context, task, repository, paths):
                 rows.add(of_trees)
-    await context.store.replace_agreed_setups([], sorted(rows))
+    await context.store.database.write(add_deletions, rows)
     async with trio.open_nursery() as nursery:
         nursery.cancel_scope.shield = True
         for task in context.store.live(REQUESTED):
@@ -83,19 +82,19 @@ async def drop_everywhere(
 async def run_dropper(context: TaskContext) -> None:
     """Try the waiting deletions again, until cancelled."""
     while True:
-        is_waiting = bool(context.store.agreed_setups(DROP_ROW))
+        is_waiting = bool(context.store.database.read(pending_deletions))
         await context.space.declined.wait(RETRY_S if is_waiting else math.inf)
-        for row in context.store.agreed_setups(DROP_ROW):
+        for row in context.store.database.read(pending_deletions):
             await _carry_out(context, row)
 
 
-async def _carry_out(context: TaskContext, row: bytes, *, is_urgent: bool = False) -> str:
+async def _carry_out(context: TaskContext, row: Deletion, *, is_urgent: bool = False) -> str:
     """Try one deletion; returns a note if it must wait."""
-    node, rest = NodeId(row[len(DROP_ROW) :][:_NODE_BYTES]), row[len(DROP_ROW) + _NODE_BYTES :]
-    request = DropSent(rest[:16], rest[16:].decode())
+    node = row.node
+    request = DropSent(row.source, row.project)
     member = context.directory.me if node == context.me else context.directory.member(node)
     if member is None or member.state == "expelled" or not member.mine:
-        await context.store.replace_agreed_setups([row], [])
+        await context.store.database.write(remove_deletion, row)
         return f"copies remain on {member.label if member else 'a machine'}, which is not one of yours"
     reply = None
     if node == context.me:
@@ -107,7 +106,7 @@ async def _carry_out(context: TaskContext, row: bytes, *, is_urgent: bool = Fals
         return f"{member.label} was not reached; any copies there are deleted when it is back"
     if reply.is_needed:
         return f"copies remain on {member.label} until its unfinished tasks have ended"
-    await context.store.replace_agreed_setups([row], [])
+    await context.store.database.write(remove_deletion, row)
     return ""
 
 

@@ -17,8 +17,6 @@ from node.base.wakeup import Wakeup
 from node.tasks.state.task import Key, Task
 
 _CHECKED_MAX = 1_024
-DROP_ROW = b"drop sent:"
-"""Start of the stored row of a waiting deletion of declined files; the machine and the files' ``source`` follow."""
 
 
 @dataclass(slots=True)

@@ -11,10 +11,11 @@ from collections import Counter
 from collections.abc import Callable, Iterable, Sequence
 from dataclasses import dataclass
 from itertools import groupby
+from pkgutil import resolve_name
 from typing import Any, TypeVar
 
-from mesh.base.codec import added_later, decode_untrusted, encode
-from mesh.base.db import Connection, Database, SqlError
+from mesh.base.codec import Struct, decode_untrusted, encode
+from mesh.base.db import Connection, Database, Schema, SqlError
 from mesh.base.errors import Damaged
 from mesh.base.names import NodeId
 from node.base.config.policy_rules import NO_CAPS, TaskCaps
@@ -24,6 +25,7 @@ from node.base.messages.hold import Hold, HoldEnd
 from node.base.messages.ignored import IgnoredFiles
 from node.base.messages.output import LeftOutput
 from node.base.messages.tasks import KIND_RUN, STATES, AnswerRecords, Hop, TaskSpec
+from node.tasks.state.clone_tables import SCHEMA as CLONE_SCHEMA
 from node.tasks.state.history_schema import SCHEMA as HISTORY_SCHEMA
 from node.tasks.state.holds import SCHEMA as HOLD_SCHEMA
 from node.tasks.state.holds import STOP_SCHEMA, StoredHolds, hold_on, put_holds, read_holds
@@ -43,7 +45,13 @@ from node.tasks.state.task import (
     spec_digest,
 )
 
-SCHEMA = (
+
+def _move_records(connection: Connection) -> None:
+    # Found by its name, because the code for earlier formats stands above this room.
+    resolve_name("node.migrations.tasks_db:move_records")(connection)
+
+
+SCHEMA: Schema = (
     """
     CREATE TABLE task (
         side TEXT NOT NULL CHECK (side IN ('requested', 'worked')),
@@ -107,6 +115,19 @@ SCHEMA = (
     """,  # noqa: E501
     HISTORY_SCHEMA,
     STOP_SCHEMA,
+    CLONE_SCHEMA,
+    """
+    ALTER TABLE task ADD COLUMN left_output BLOB NOT NULL DEFAULT x'';
+    ALTER TABLE task ADD COLUMN ignored BLOB NOT NULL DEFAULT x'';
+    ALTER TABLE task ADD COLUMN any_machine BLOB NOT NULL DEFAULT x'';
+    ALTER TABLE task ADD COLUMN not_sent BLOB NOT NULL DEFAULT x'';
+    ALTER TABLE task ADD COLUMN is_warm INTEGER NOT NULL DEFAULT 0;
+    ALTER TABLE task ADD COLUMN keeps_result INTEGER NOT NULL DEFAULT 0;
+    ALTER TABLE task ADD COLUMN is_detached INTEGER NOT NULL DEFAULT 0;
+    ALTER TABLE task ADD COLUMN has_typed_timeout INTEGER NOT NULL DEFAULT 0;
+    ALTER TABLE task ADD COLUMN tells_end INTEGER NOT NULL DEFAULT 0;
+    """,
+    _move_records,
 )
 IS_WATCHED = """length(body) AND instr(origin, CAST('"is_watched":true' AS BLOB))"""
 """Condition for a row of ``job`` whose pull requests are watched."""
@@ -118,8 +139,8 @@ AGENT_BYTES_MAX = 9 * 1024
 """Upper bound for the stored report about an agent's work; a longer one cannot be read back."""
 RESULT_BYTES_MAX = 1_024
 """Upper bound for the stored summary of a result; a longer one cannot be read back."""
-ANSWERS_BYTES_MAX = 80 * 1024
-"""Upper bound for the stored answers to requests of a task; longer ones cannot be read back."""
+DETAILS_BYTES_MAX = 80 * 1024
+"""Upper bound for a task's stored answers, and for each of its lists of files or machines."""
 TERMINAL_BYTES_MAX = 11 * 1024
 """Upper bound for the stored facts of a terminal; longer ones cannot be read back."""
 LISTED_MAX = 1_000
@@ -135,37 +156,34 @@ _EARLY_CANCEL = spec_digest(EARLY_CANCEL_SPEC)
 
 @dataclass(frozen=True, slots=True)
 class _Answers:
-    """The column ``answers``. It also holds ``is_warm``, since a new column would keep older versions from opening the
-    database.
-    """
+    rows: AnswerRecords
 
-    records: AnswerRecords = ()
-    is_warm: bool = added_later(False)
-    left: LeftOutput | None = added_later(None)
-    ignored: IgnoredFiles | None = added_later(None)
-    keeps_result: bool = added_later(False)
-    is_detached: bool = added_later(False)
-    has_typed_timeout: bool = added_later(False)
-    any_machine: AnyMachine | None = added_later(None)
-    unused: bool = added_later(False)
-    tells_end: bool = added_later(False)
-    not_sent: NotSentRows = added_later(())
+
+@dataclass(frozen=True, slots=True)
+class _NotSent:
+    rows: NotSentRows
 
 
 _COLUMNS = (
     "side, requester, task, attempt, worker, spec, state, created_ms, cancel_asked, exit_code, reason, detail,"
     " started_ms, ended_ms, output_bytes, until_ms, offer, request, inode, caps, agent,"
-    " result_bytes, fetched_ms, result, origin, agent_depth, agent_caller, answers, terminal"
+    " result_bytes, fetched_ms, result, origin, agent_depth, agent_caller, answers, not_sent, terminal,"
+    " left_output, ignored, any_machine, is_warm, keeps_result, is_detached, has_typed_timeout, tells_end"
 )
 _COLUMN_NAMES = _COLUMNS.split(", ")
-"""Beside the key and ``answers``, each is the field of a task with that name."""
+"""Beside the key and ``left_output``, each is the field of a task with that name."""
+_FLAGS = ("cancel_asked", "is_warm", "keeps_result", "is_detached", "has_typed_timeout", "tells_end")
 _TASK_COLUMNS = ", ".join(f"task.{column}" for column in _COLUMN_NAMES)
 _ENCODED: dict[str, tuple[type, int]] = {
     "spec": (TaskSpec, SPEC_BYTES_MAX),
     "caps": (TaskCaps, CAPS_BYTES_MAX),
     "agent": (AgentReport, AGENT_BYTES_MAX),
     "result": (TaskResult, RESULT_BYTES_MAX),
-    "answers": (_Answers, ANSWERS_BYTES_MAX),
+    "answers": (_Answers, DETAILS_BYTES_MAX),
+    "left_output": (LeftOutput, DETAILS_BYTES_MAX),
+    "ignored": (IgnoredFiles, DETAILS_BYTES_MAX),
+    "any_machine": (AnyMachine, DETAILS_BYTES_MAX),
+    "not_sent": (_NotSent, DETAILS_BYTES_MAX),
     "terminal": (TerminalState, TERMINAL_BYTES_MAX),
 }
 """Type and largest size of the encoded columns. An empty one stands for the field's default."""
@@ -175,23 +193,21 @@ def _key_columns(key: Key) -> tuple[str, bytes, bytes, int]:
     return key.side, key.requester, key.task, key.attempt
 
 
+def encode_optional(value: Struct | None) -> bytes:
+    """Encode the value of a column that is empty for None."""
+    return b"" if value is None else encode(value)
+
+
+def encode_rows(answers: AnswerRecords, not_sent: NotSentRows) -> tuple[bytes, bytes]:
+    """Encode the columns ``answers`` and ``not_sent``."""
+    return encode(_Answers(answers)) if answers else b"", encode(_NotSent(not_sent)) if not_sent else b""
+
+
 def put_task(connection: Connection, task: Task) -> list[str]:
     """Write a task and its transitions; returns the states that it has entered since it was last written."""
     key = task.key
-    answers = _Answers(
-        task.answers,
-        task.is_warm,
-        task.left,
-        task.ignored,
-        task.keeps_result,
-        task.is_detached,
-        task.has_typed_timeout,
-        task.any_machine,
-        tells_end=task.tells_end,
-        not_sent=task.not_sent,
-    )
     connection.execute(
-        f"INSERT INTO task ({_COLUMNS}, text_id, spec_digest, final, is_terminal) VALUES ({', '.join('?' * 33)})"
+        f"INSERT INTO task ({_COLUMNS}, text_id, spec_digest, final, is_terminal) VALUES ({', '.join('?' * 42)})"
         " ON CONFLICT DO UPDATE SET state = excluded.state, final = excluded.final, cancel_asked = "
         "excluded.cancel_asked,"
         " exit_code = excluded.exit_code, reason = excluded.reason, detail = excluded.detail,"
@@ -200,7 +216,10 @@ def put_task(connection: Connection, task: Task) -> list[str]:
         " inode = excluded.inode, caps = excluded.caps, agent = excluded.agent,"
         " result_bytes = excluded.result_bytes,"
         " fetched_ms = excluded.fetched_ms, result = excluded.result, origin = excluded.origin, "
-        "answers = excluded.answers,"
+        "answers = excluded.answers, left_output = excluded.left_output, ignored = excluded.ignored,"
+        " any_machine = excluded.any_machine, not_sent = excluded.not_sent, is_warm = excluded.is_warm,"
+        " keeps_result = excluded.keeps_result, is_detached = excluded.is_detached,"
+        " has_typed_timeout = excluded.has_typed_timeout, tells_end = excluded.tells_end,"
         # Another agent can take over a terminal.
         " terminal = excluded.terminal, spec = iif(excluded.terminal = x'', spec, excluded.spec)",
         (
@@ -208,17 +227,18 @@ def put_task(connection: Connection, task: Task) -> list[str]:
             *(task.created_ms, int(task.cancel_asked), task.exit_code, task.reason, task.detail, task.started_ms),
             *(task.ended_ms, task.output_bytes, task.until_ms, task.offer, task.request, _signed(task.inode)),
             b"" if task.caps == NO_CAPS else encode(task.caps),
-            b"" if task.agent is None else encode(task.agent),
+            encode_optional(task.agent),
             *(
                 task.result_bytes,
                 task.fetched_ms,
-                b"" if task.result is None else encode(task.result),
+                encode_optional(task.result),
                 task.origin,
                 task.agent_depth,
                 task.agent_caller,
             ),
-            b"" if answers == _Answers() else encode(answers),
-            b"" if task.terminal is None else encode(task.terminal),
+            *encode_rows(task.answers, task.not_sent),
+            *map(encode_optional, (task.terminal, task.left, task.ignored, task.any_machine)),
+            *(task.is_warm, task.keeps_result, task.is_detached, task.has_typed_timeout, task.tells_end),
             *(task.text_id, spec_digest(task.spec), int(task.final), int(task.spec.terminal is not None)),
         ),
     )
@@ -380,24 +400,13 @@ def _task(connection: Connection, row: tuple[Any, ...], hops: tuple[Hop, ...] | 
         encoded = columns.pop(name)
         if encoded or name == "spec":  # The others are empty where the task has their default.
             columns[name] = decode_untrusted(kind, encoded, bytes_max=bytes_max)
-    columns["cancel_asked"] = bool(columns["cancel_asked"])
+    for name in _FLAGS:
+        columns[name] = bool(columns[name])
+    for name in columns.keys() & {"answers", "not_sent"}:
+        columns[name] = columns[name].rows
     columns["inode"] %= 1 << 64
-    decoded = columns.pop("answers", _Answers())
-    return Task(
-        key=key,
-        hops=_hops(connection, key) if hops is None else hops,
-        answers=decoded.records,
-        is_warm=decoded.is_warm,
-        left=decoded.left,
-        ignored=decoded.ignored,
-        is_detached=decoded.is_detached,
-        has_typed_timeout=decoded.has_typed_timeout,
-        keeps_result=decoded.keeps_result,
-        any_machine=decoded.any_machine,
-        tells_end=decoded.tells_end,
-        not_sent=decoded.not_sent,
-        **columns,
-    )
+    left = columns.pop("left_output", None)
+    return Task(key=key, hops=_hops(connection, key) if hops is None else hops, left=left, **columns)
 
 
 def _hops(connection: Connection, key: Key) -> tuple[Hop, ...]:
@@ -416,6 +425,7 @@ class TaskStore:
         entered: Called once for each state that a task other than a terminal has entered, after it is on disk.
 
     Attributes:
+        database: For the statements of :mod:`node.tasks.state.clone_tables`.
         on_state: Each is called with a task like ``entered``.
         on_terminal: Called with each open terminal that was written.
         note_project: Called with each task that enters a state, so that ``names_of`` knows its repository.
@@ -425,7 +435,7 @@ class TaskStore:
 
     def __init__(self, database: Database, entered: Callable[[Task, str], None] = lambda task, state: None) -> None:
         self._entered = entered
-        self._database = database
+        self.database = database
         self._last_read: tuple[tuple[Key, int], Task | None] | None = None
         self._live: dict[str, dict[object, Task]] = {REQUESTED: {}, WORKED: {}}
         self.damage: Damaged | None = None
@@ -440,7 +450,7 @@ class TaskStore:
         Raises:
             StorageFull, OurFault: Nothing was written.
         """
-        self._announce(tasks, await self._database.write(put_tasks, tasks))
+        self._announce(tasks, await self.database.write(put_tasks, tasks))
 
     async def put_starting(self, task: Task) -> Hold | None:
         """Write a task that moves to ``starting``, unless the same transaction finds a hold, which is returned.
@@ -451,7 +461,7 @@ class TaskStore:
         self.note_project(task)
         names = self.names_of(task.spec.project)
         try:
-            found = await self._database.write(put_starting, task, names)
+            found = await self.database.write(put_starting, task, names)
         except Damaged as damage:
             self.damage = damage
             raise
@@ -471,9 +481,9 @@ class TaskStore:
 
     def _read_holds(self, read: Callable[[Connection], _Found]) -> _Found:
         try:
-            return self._database.read(read)
+            return self.database.read(read)
         except SqlError as error:
-            path = self._database.path
+            path = self.database.path
             raise Damaged(
                 f"{path} is damaged: {error}",
                 path=str(path),
@@ -482,7 +492,7 @@ class TaskStore:
 
     async def put_holds(self, new: Sequence[Hold], ends: Sequence[HoldEnd], now_ms: int, *, own: bool = False) -> None:
         """Write holds and ends of holds in one transaction; returns once they are on disk."""
-        await self._database.write(put_holds, new, ends, now_ms, own=own)
+        await self.database.write(put_holds, new, ends, now_ms, own=own)
 
     def _announce(self, tasks: Sequence[Task], entered: list[tuple[Task, str]]) -> None:
         for task, state in entered:
@@ -497,54 +507,40 @@ class TaskStore:
 
     async def put_early_cancel(self, task: Task, *, before_ms: int, count_max: int) -> bool:
         """Record a task that was cancelled before its offer arrived; returns whether there was room for the record."""
-        return await self._database.write(put_early_cancel, task, before_ms=before_ms, count_max=count_max)
+        return await self.database.write(put_early_cancel, task, before_ms=before_ms, count_max=count_max)
 
     async def agree_setup(self, setup: bytes) -> None:
         """Record that the user agreed to the content of a setup script; returns once it is on disk."""
-        await self.replace_agreed_setups((), [setup])
-
-    async def replace_agreed_setups(self, old: Sequence[bytes], new: Sequence[bytes]) -> None:
-        """Replace the user's answer about the automatic setup of a clone; returns once it is on disk."""
-
-        def replace(connection: Connection) -> None:
-            connection.executemany("DELETE FROM agreed_setup WHERE id = ?", [(id_,) for id_ in old])
-            for id_ in new:
-                connection.execute("INSERT INTO agreed_setup (id) VALUES (?) ON CONFLICT DO NOTHING", (id_,))
-
-        await self._database.write(replace)
+        statement = "INSERT OR IGNORE INTO agreed_setup VALUES (?)"
+        await self.database.write(lambda connection: connection.execute(statement, (setup,)).fetchall())
 
     def has_agreed_setup(self, setup: bytes) -> bool:
         """Return whether the user agreed to exactly this content of a setup script."""
         return bool(self._rows("SELECT 1 FROM agreed_setup WHERE id = ?", setup))
 
-    def agreed_setups(self, start: bytes) -> list[bytes]:
-        """List the user's answers about setups that begin with some bytes."""
-        query = "SELECT id FROM agreed_setup WHERE id >= ? AND id < ?"
-        return [id_ for (id_,) in self._rows(query, start, start + b"\xff")]
-
     async def forget(self, keys: list[Key]) -> None:
         """Delete tasks that have ended."""
-        async with self._database.upkeep:
-            await self._database.write(forget_tasks, keys)
+        async with self.database.upkeep:
+            await self.database.write(forget_tasks, keys)
 
     async def forget_inodes(self) -> None:
         """Accept the directory that each task has now."""
-        await self._database.write(lambda connection: connection.execute("UPDATE task SET inode = 0").fetchall())
+        await self.database.write(lambda connection: connection.execute("UPDATE task SET inode = 0").fetchall())
 
     def _rows(self, query: str, *values: bytes | int | str) -> list[Any]:
-        return self._database.read(lambda connection: connection.execute(query, values).fetchall())
+        return self.database.read(lambda connection: connection.execute(query, values).fetchall())
 
     def _number(self, query: str, *values: bytes | int | str) -> int:
         return int(self._rows(query, *values)[0][0])
 
     def _select(self, clauses: str, *values: bytes | int | str) -> list[Task]:
-        return self._database.read(_select, clauses, *values)
+        return self.database.read(_select, clauses, *values)
 
     def get(self, key: Key) -> Task | None:
         """Read a task. Its followers ask for each piece of output, so the last answer is reused until a commit."""
         asked = key, self._number("PRAGMA data_version")
         if self._last_read is None or self._last_read[0] != asked:
-            self._last_read = asked, self._database.read(read_task, key)
+            self._last_read = asked, self.database.read(read_task, key)
         return self._last_read[1]
 
     def require(self, key: Key) -> Task:
@@ -561,7 +557,7 @@ class TaskStore:
     def find(self, text: str) -> list[Task]:
         """Read the tasks whose id starts with the given text; case and dashes are ignored."""
         prefix = text.lower().replace("-", "").replace(" ", "")
-        return self._database.read(find_tasks, prefix) if prefix and _BASE32.issuperset(prefix) else []
+        return self.database.read(find_tasks, prefix) if prefix and _BASE32.issuperset(prefix) else []
 
     def in_folder(self, name: str) -> list[Task]:
         """Read the tasks whose directory has a name."""
@@ -569,7 +565,7 @@ class TaskStore:
 
     def recorded_folders(self, names: Sequence[str]) -> set[str]:
         """Return those names of directories that belong to a stored task."""
-        return self._database.read(recorded_folders, names)
+        return self.database.read(recorded_folders, names)
 
     def by_request(self, request: bytes) -> Task | None:
         """Read the task with an approval request."""
@@ -581,15 +577,15 @@ class TaskStore:
 
     def live(self, side: str) -> list[Task]:
         """Read the unfinished tasks of one side, oldest first, without open terminals."""
-        return self._database.read(live_tasks, side, self._live[side])
+        return self.database.read(live_tasks, side, self._live[side])
 
     def terminals(self, side: str) -> list[Task]:
         """Read the terminals of one side that were opened and not removed, oldest first."""
-        return self._database.read(terminal_tasks, side)
+        return self.database.read(terminal_tasks, side)
 
     def recent(self, since_ms: int) -> list[Task]:
         """Read the newest tasks of both sides."""
-        return self._database.read(recent_tasks, since_ms)
+        return self.database.read(recent_tasks, since_ms)
 
     def of_project(self, project: str) -> list[Task]:
         """Read all tasks of a project, of both sides and however many."""
@@ -606,7 +602,7 @@ class TaskStore:
         """Read the tasks with changes that may be kept, oldest first."""
         query = (
             "SELECT side, requester, task, attempt, result FROM task WHERE side = ? AND result <> x''"
-            " AND agent_depth = 0 AND (answers <> x'' OR agent <> x'') ORDER BY created_ms"
+            " AND agent_depth = 0 ORDER BY created_ms"
         )
         keys = [
             Key(*key)
@@ -616,9 +612,9 @@ class TaskStore:
         return list(filter(None, map(self.get, keys)))
 
     def detached_failures(self) -> list[Task]:
-        """Read the newest requested tasks that may be detached and have not succeeded, at most a thousand."""
+        """Read the newest requested tasks that are detached and have not succeeded, at most a thousand."""
         clauses = (
-            "WHERE side = 'requested' AND final = 1 AND state NOT IN ('done', 'cancelled') AND answers <> x''"
+            "WHERE side = 'requested' AND final = 1 AND state NOT IN ('done', 'cancelled') AND is_detached"
             " ORDER BY created_ms DESC LIMIT ?"
         )
         return self._select(clauses, LISTED_MAX)
@@ -633,7 +629,7 @@ class TaskStore:
 
     async def mark_fetched(self, key: Key, now_ms: int) -> None:
         """Record that the requester has stored the result of a task."""
-        await self._database.write(mark_fetched, key, now_ms)
+        await self.database.write(mark_fetched, key, now_ms)
 
     def expired(self, before_ms: int, unfetched_ms: int, skip: int = 0) -> list[Task]:
         """Read tasks that may be deleted, at most EXPIRED_MAX, oldest first; those of unfinished jobs stay.

@@ -10,6 +10,7 @@ from node.base.features import Feature, Node
 from node.base.git.command import Git
 from node.base.operations.operation import Operation
 from node.base.supervisor import Supervisor
+from node.base.system.build import IS_TRIAL
 from node.sessions.feature import FLEET, SAY, WATCHER
 from node.terminals.checkouts.feature import worktrees_root
 from node.terminals.feature import HOST, TERMINALS
@@ -40,7 +41,8 @@ def _open(node: Node, nursery: Supervisor) -> MoveHandlers:
     handlers = MoveHandlers(node, moves := Moves(context))
     host.moved_to, host.resume_options = moves.moved_to, moves.resume_options
     node.get(FLEET).extensions.append(handlers.mark_rows)
-    nursery.keep_running("moving sessions", moves.run)
+    if not IS_TRIAL:  # A move opens and ends terminals.
+        nursery.keep_running("moving sessions", moves.run)
     return handlers
 
 

@@ -165,7 +165,7 @@ async def test_stale_requests_are_withdrawn_at_the_start(tmp_path: Path):
         async with mini.up() as works:
             kept = await asking(mini, works, laptop)
             gone = await asking(mini, works, laptop, 2)
-            works.context.store._database.write_now(
+            works.context.store.database.write_now(
                 lambda c: c.execute("UPDATE task SET state = 'refused', final = 1 WHERE task = ?", (gone.key.task,))
             )
         assert len(seen.inbox.items()) == 2

@@ -3,15 +3,11 @@
 from __future__ import annotations
 
 import os
-from collections.abc import Iterator
-from contextlib import closing
 from pathlib import Path
 from types import SimpleNamespace
 
 import pytest
 
-from mesh.base.codec import encode
-from mesh.base.db import Database
 from mesh.base.names import NodeId, base32
 from node.base.config.decided import Decided, open_decided
 from node.base.config.live import LiveSettings
@@ -21,26 +17,22 @@ from node.base.home.paths import find_home
 from node.base.peers.rights import BY_TRUST, SHARED_RIGHTS
 from node.machines.managed import ENDED, MANAGED_NOTE
 from node.migrations import rights
-from node.migrations.clone_answers import _EarlierOptions
 from node.migrations.start import migrate_home
 from node.tasks.feature import REF_STORES
-from node.tasks.requester.clone_answer import CloneAnswer, read_answer, write_answer
-from node.tasks.state.store import SCHEMA, TaskStore
 from tests.fakes.trees import write
 
 ME, ADMIN, ASKED, LATER = (NodeId(letter * 16) for letter in (b"m", b"a", b"q", b"l"))
 JOINED_S = 1_000
-CLONE = b"c" * 32
 
 
 class OldNode:
     """The parts of a node that the migrations use. ADMIN and ASKED were there when it joined."""
 
-    def __init__(self, folder: Path, tasks: Database) -> None:
+    def __init__(self, folder: Path) -> None:
         self.home = find_home(str(folder), {})
         write(folder, {NODE_KEY: ""})
         os.utime(folder / NODE_KEY, (JOINED_S, JOINED_S))
-        self.databases = {"tasks.db": tasks, "mesh.db": SimpleNamespace(reader=None)}
+        self.databases = {"mesh.db": SimpleNamespace(reader=None)}
         since_s = {ME: JOINED_S, ADMIN: 1, ASKED: 1, LATER: JOINED_S + 1}
         self.certificates = {
             key: SimpleNamespace(not_before_s=at_s, invite=b"invite", issuer=ADMIN) for key, at_s in since_s.items()
@@ -61,10 +53,9 @@ class OldNode:
 
 
 @pytest.fixture
-def node(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[OldNode]:
+def node(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> OldNode:
     monkeypatch.setattr(rights.former_meshes, "load", lambda *_: ())
-    with closing(Database(tmp_path / "tasks.db", SCHEMA, durable=False)) as tasks:
-        yield OldNode(tmp_path, tasks)
+    return OldNode(tmp_path)
 
 
 async def test_only_the_fleet_that_was_joined_is_trusted_and_only_once(node: OldNode):
@@ -119,25 +110,3 @@ async def test_managed_ends_if_this_machine_has_left_a_fleet(node: OldNode, monk
 async def test_a_home_that_may_be_one_of_several_takes_only_its_own_refs(node: OldNode):
     await node.start()
     assert node.services[REF_STORES].take_over.keywords == {"home": node.home}
-
-
-async def migrated(node: OldNode, *rows: tuple[str, bytes]) -> CloneAnswer:
-    store = TaskStore(node.databases["tasks.db"])
-    await store.replace_agreed_setups([], [f"clone {kind} ".encode() + CLONE + rest for kind, rest in rows])
-    await node.start()
-    return read_answer(store, CLONE)
-
-
-async def test_the_noes_of_a_clone_stay_noes(node: OldNode):
-    options = encode(_EarlierOptions(as_me=True, paths=(b".env",)))
-    answer = await migrated(
-        node, ("no", b""), ("options", options), ("folder", b":no"), ("declined", b":notes"), ("kept", b":keys")
-    )
-    assert (answer.install, answer.as_me, answer.paths) == (False, False, [])
-    assert (answer.folder.answer_for(LATER), answer.withheld) == (False, ["notes", "keys"])
-
-
-async def test_rows_that_come_back_replace_no_answer_but_add_their_kept_paths(node: OldNode):
-    await write_answer(TaskStore(node.databases["tasks.db"]), CLONE, CloneAnswer(install=False, kept=["keys"]))
-    answer = await migrated(node, ("yes", b""), ("send", b":.env"), ("kept", b":notes"))
-    assert answer == CloneAnswer(install=False, kept=["keys", "notes"])

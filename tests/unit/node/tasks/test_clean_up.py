@@ -201,6 +201,6 @@ async def test_an_ended_terminal_and_the_task_of_an_unfinished_job_do_not_expire
             connection.execute("INSERT INTO job VALUES ('job', 1, NULL, 1, x'', x'', x'')")
             connection.execute("INSERT INTO job_task VALUES (?, 'job')", (step.text_id,))
 
-        await desk.context.store._database.write(add_job)
+        await desk.context.store.database.write(add_job)
         await sweep_old(desk.context)
         assert [desk.stored(task) for task in (terminal, step)] == [terminal, step]

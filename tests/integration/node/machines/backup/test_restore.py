@@ -43,6 +43,8 @@ from node.machines.backup import clone_guard, create, merge, rights  # noqa: F40
 from node.machines.backup.archive import ArchiveWriter, Entry, read_archive_untrusted, verify
 from node.machines.backup.copies import SCHEMAS, open_mesh
 from node.machines.backup.restore import decide, prepare, set_replaced_aside
+from node.tasks.requester.clone_answer import CloneAnswer, decode_answer, encode_answer
+from node.tasks.state import clone_tables
 from node.tasks.state import store as task_store
 from node.tasks.state.holds import put_holds, read_holds
 from node.tasks.state.task import REQUESTED, WORKED, Key, Task, TerminalState, folder_name, with_end
@@ -519,16 +521,21 @@ def test_later_settings_and_carried_files_are_set_aside_and_come_back(home: Home
     assert {name: (top / name).read_text() for name in later} == later
 
 
-def test_a_clones_answer_since_the_backup_replaces_the_one_in_it(home: Home, file: Path) -> None:
-    def answer(text: bytes) -> bytes:
-        row = b"clone answer " + bytes(32) + text
-        sql(home, "tasks.db", lambda connection: connection.execute("DELETE FROM agreed_setup"))
-        sql(home, "tasks.db", lambda connection: connection.execute("INSERT INTO agreed_setup VALUES (?)", (row,)))
-        return row
+def test_the_noes_in_a_backup_and_those_since_stay_with_their_deletions(home: Home, file: Path) -> None:
+    def store_answer(clone: bytes, **fields: Any) -> None:
+        text = encode_answer(CloneAnswer(**fields))
+        sql(home, "tasks.db", lambda connection: clone_tables.put_answer(connection, clone, text))
 
-    answer(b"earlier")
+    store_answer(b"shop", install=True, as_me=True, auto=False, kept=["keys"])
     back_up(home, file)
-    later = answer(b"later")
+    store_answer(b"shop", install=False, auto=True, declined=["notes"])
+    store_answer(b"blog", install=False)
+    deletion = clone_tables.Deletion(NodeId(b"\xff" * 16), bytes(16), "shop")
+    sql(home, "tasks.db", lambda connection: clone_tables.add_deletions(connection, [deletion]))
     restore(home, file)
-    rows = sql(home, "tasks.db", lambda connection: connection.execute("SELECT id FROM agreed_setup").fetchall())
-    assert rows == [(later,)]
+    answers = {clone: decode_answer(text) for clone, text in sql(home, "tasks.db", clone_tables.all_answers).items()}
+    assert answers == {
+        b"shop": CloneAnswer(install=False, auto=False, declined=["notes"], kept=["keys"]),
+        b"blog": CloneAnswer(install=False),
+    }
+    assert sql(home, "tasks.db", clone_tables.pending_deletions) == [deletion]

@@ -262,7 +262,7 @@ async def test_the_tasks_of_one_requester_are_limited(tmp_path: Path):
         store = r.works.context.store
         await store.put(*waiting)
         assert await r.offer() == ("refused", "queue_full")
-        store._database.write_now(lambda c: c.execute("UPDATE task SET state = 'refused', final = 1"))
+        store.database.write_now(lambda c: c.execute("UPDATE task SET state = 'refused', final = 1"))
         assert (await r.offer())[0] in ("starting", "running", "done")
 
         def fill(connection) -> None:
@@ -273,7 +273,7 @@ async def test_the_tasks_of_one_requester_are_limited(tmp_path: Path):
                 (KEPT_MAX - WAITING_MAX - 2, waiting[0].key.task),
             )
 
-        store._database.write_now(fill)
+        store.database.write_now(fill)
         assert (await r.offer(task=b"u" * 16))[0] != "refused"
         assert await r.offer(task=b"v" * 16) == ("refused", "ledger_full")
 

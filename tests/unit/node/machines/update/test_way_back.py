@@ -18,7 +18,8 @@ from node.base.home.lock import make_home
 from node.base.home.paths import find_home
 from node.base.journal.store import SCHEMA
 from node.base.operations.call import Call
-from node.machines.update import dependencies, feature, trial
+from node.base.storage.restore_mark import RestoreMarkFile
+from node.machines.update import databases, dependencies, feature, trial
 from node.machines.update.installation import Installation
 from tests.fakes.desk import refused
 from tests.fakes.trees import write
@@ -52,6 +53,25 @@ def test_a_failed_trial_leaves_the_old_version_with_databases_that_it_can_open(
         ("old", len(SCHEMA)) if failure else ("new", 999)
     )
     assert not installation.plan_file.exists()
+
+
+@pytest.mark.parametrize("is_trial", [True, False])
+def test_only_the_tasks_from_before_a_trial_come_back_as_no_restore(
+    tmp_path: Path, monkeypatch, is_trial: bool
+) -> None:
+    def start(scripts: int) -> RestoreMarkFile:
+        for path in (home.tasks_db, home.mesh_db):
+            Database(path, ["CREATE TABLE IF NOT EXISTS t (x)"] * scripts, durable=False).close()
+        return RestoreMarkFile(home.mark_file, "me", [home.tasks_db, home.mesh_db, *databases.copies_to_stamp(home)])
+
+    make_home(home := find_home(str(tmp_path / "home"), {}))
+    start(1)
+    databases.save_databases(home)
+    with monkeypatch.context() as patch:
+        patch.setattr(databases, "IS_TRIAL", is_trial)
+        start(2)
+    assert databases.restore_migrated(home) == ["mesh.db", "tasks.db"]
+    assert start(1).old == (("mesh.db",) if is_trial else ("tasks.db", "mesh.db"))
 
 
 async def test_a_version_on_trial_only_answers_status_and_starts_no_task(monkeypatch: pytest.MonkeyPatch) -> None:

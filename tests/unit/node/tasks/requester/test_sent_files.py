@@ -34,9 +34,9 @@ from node.tasks.requester.tree_consent import check_setup
 from node.tasks.requester.tree_layout import find_masks
 from node.tasks.requester.whole_folder import find_parts
 from node.tasks.space.declined import _carry_out, drop_everywhere
+from node.tasks.state.clone_tables import Deletion, add_deletions, pending_deletions
 from node.tasks.state.ignored_files import find_ignored
 from node.tasks.state.result import TaskResult
-from node.tasks.state.space_signals import DROP_ROW
 from node.tasks.state.task import Task
 from tests.fakes.clone_answer import answer_clone
 from tests.fakes.desk import AGENT, Desk, call, open_desk, refused
@@ -229,7 +229,11 @@ async def test_a_no_ends_the_waiting_tasks_and_deletes_the_copies(tmp_path):
         await show_or_change(desk.context, call("files", ignored="no"), shop)
         assert desk.stored(task).reason == "declined"
         assert not desk.context.extra_mirror_of(task).folder.exists()
-        assert len(desk.context.store.agreed_setups(DROP_ROW + desk.mini.node)) == 1, "mini is asked when it is back"
+        assert len(deletions_on_mini(desk)) == 1, "mini is asked when it is back"
+
+
+def deletions_on_mini(desk: Desk) -> list[Deletion]:
+    return [row for row in desk.context.store.database.read(pending_deletions) if row.node == desk.mini.node]
 
 
 async def answer_no(desk: Desk, **fields: object) -> None:
@@ -268,7 +272,7 @@ async def test_a_no_reaches_the_copies_of_a_secret_whose_task_is_forgotten(tmp_p
         await desk.context.store.forget([task.key])
         assert desk.stored(task) is None
         await answer_no(desk, cwd=shop, ignored=None)
-        assert desk.context.store.agreed_setups(DROP_ROW + desk.mini.node)
+        assert deletions_on_mini(desk)
 
 
 async def test_a_no_reaches_an_untracked_file_of_a_task_that_lists_no_longer_show(tmp_path, monkeypatch):
@@ -279,7 +283,7 @@ async def test_a_no_reaches_an_untracked_file_of_a_task_that_lists_no_longer_sho
         await desk.start(cwd=shop)
         monkeypatch.setattr("node.tasks.state.store.LISTED_MAX", 0)
         await show_or_change(desk.context, call("files", keep=["notes.txt"]), shop)
-        assert desk.context.store.agreed_setups(DROP_ROW + desk.mini.node)
+        assert deletions_on_mini(desk)
 
 
 async def test_with_sends_neither_the_home_nor_keys_nor_gits_own_files(tmp_path, monkeypatch):
@@ -380,7 +384,8 @@ async def test_a_stored_file_with_a_value_of_one_that_was_declined_since_is_not_
         write(shop, {".env": SECRET})
         with refused("declined"):
             await check_files(desk.context, task, task.worker)
-        await desk.context.store.replace_agreed_setups([], [DROP_ROW + desk.context.me + task.spec.extra_files.source])
+        deletion = Deletion(desk.context.me, task.spec.extra_files.source, "shop")
+        await desk.context.store.database.write(add_deletions, [deletion])
         shop.rename(tmp_path / "moved")
         with refused("declined"):
             await check_files(desk.context, task, task.worker, needs_clone=False)
@@ -401,9 +406,9 @@ def test_a_private_file_stays_private_on_the_worker(tmp_path):
 
 async def test_a_deletion_of_declined_files_is_repeated_until_the_worker_has_done_it(tmp_path):
     async with open_desk(tmp_path) as desk:
-        row = DROP_ROW + desk.mini.node + bytes(16) + b"shop"
-        await desk.context.store.replace_agreed_setups([], [row])
+        row = Deletion(desk.mini.node, bytes(16), "shop")
+        await desk.context.store.database.write(add_deletions, [row])
         for is_needed, rows in ((True, [row]), (False, [])):
             desk.reply(desk.mini, SPACE_MESSAGES.encode(DropSent(bytes(16), "shop", is_needed)))
             await _carry_out(desk.context, row)
-            assert desk.context.store.agreed_setups(DROP_ROW) == rows
+            assert deletions_on_mini(desk) == rows

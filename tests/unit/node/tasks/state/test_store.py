@@ -16,10 +16,12 @@ from mesh.base.codec import Malformed
 from mesh.base.db import Database
 from mesh.base.errors import Damaged
 from mesh.base.names import NodeId, TaskId, base32
+from node.base.messages.ignored import IgnoredFiles
+from node.base.messages.output import LeftOutput, LeftPaths
 from node.base.messages.tasks import STATES, Hop, TaskSpec
 from node.tasks.state.result import TaskResult
 from node.tasks.state.store import EARLY_CANCEL_SPEC, SCHEMA, TaskStore, put_task, read_task
-from node.tasks.state.task import REQUESTED, WORKED, Key, Task, with_end, with_state
+from node.tasks.state.task import REQUESTED, WORKED, AnyMachine, Key, NotSent, Task, with_end, with_state
 
 ROOT = Path(__file__).parents[5]
 SPEC = TaskSpec(1, (b"make", b"\xff"), "shop", b"r" * 16, "ab" * 20, 60, ("A",))
@@ -58,7 +60,14 @@ async def test_a_written_task_is_read_back(database: Database):
         fetched_ms=13,
         result=TaskResult("ab" * 20, "r", 1, 2, 3, 4, 5),
         origin=b"/\xff",
+        left=LeftOutput(LeftPaths(), LeftPaths(), ()),
+        ignored=IgnoredFiles(),
+        any_machine=AnyMachine(moves=1),
+        not_sent=(NotSent(".env", "a secret"),),
     )
+    for flag in ("is_warm", "keeps_result", "is_detached", "has_typed_timeout", "tells_end"):
+        await store.put(flagged := dataclasses.replace(whole, **{flag: True}))
+        assert store.get(whole.key) == flagged
     await store.put(whole)
     assert store.get(whole.key) == whole
     further = with_state(whole, "starting", 12)

@@ -1,0 +1,78 @@
+"""The tables in ``tasks.db`` about the clones that send tasks. Contains only SQL."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+from typing import NamedTuple
+
+from mesh.base.db import Connection
+from mesh.base.names import NodeId
+
+SCHEMA = """
+    CREATE TABLE clone_answer (clone BLOB PRIMARY KEY, answer TEXT NOT NULL) STRICT;
+    CREATE TABLE named_path (clone BLOB NOT NULL, digest BLOB NOT NULL, PRIMARY KEY (clone, digest))
+        STRICT, WITHOUT ROWID;
+    CREATE TABLE shown_note (digest BLOB PRIMARY KEY) STRICT, WITHOUT ROWID;
+    CREATE TABLE pending_deletion (
+        node BLOB NOT NULL, source BLOB NOT NULL, project TEXT NOT NULL, PRIMARY KEY (node, source, project)
+    ) STRICT, WITHOUT ROWID;
+    """
+
+
+class Deletion(NamedTuple):
+    """A deletion of declined files that a machine has yet to confirm."""
+
+    node: NodeId
+    source: bytes
+    project: str
+
+
+def get_answer(connection: Connection, clone: bytes) -> str | None:
+    """Read a clone's answer as JSON."""
+    answer: str | None = connection.execute("SELECT answer FROM clone_answer WHERE clone = ?", (clone,)).get
+    return answer
+
+
+def all_answers(connection: Connection) -> dict[bytes, str]:
+    """Read the answer of each clone as JSON."""
+    return dict(connection.execute("SELECT clone, answer FROM clone_answer"))
+
+
+def put_answer(connection: Connection, clone: bytes, answer: str) -> None:
+    """Replace a clone's answer."""
+    connection.execute("INSERT OR REPLACE INTO clone_answer VALUES (?, ?)", (clone, answer))
+
+
+def named_paths(connection: Connection, clone: bytes) -> set[bytes]:
+    """Read the digests of a clone's paths that a note has named."""
+    return {digest for (digest,) in connection.execute("SELECT digest FROM named_path WHERE clone = ?", (clone,))}
+
+
+def add_named_paths(connection: Connection, clone: bytes, digests: Iterable[bytes]) -> None:
+    """Record that a note has named some paths."""
+    connection.executemany("INSERT OR IGNORE INTO named_path VALUES (?, ?)", [(clone, digest) for digest in digests])
+
+
+def has_shown_note(connection: Connection, digest: bytes) -> bool:
+    """Check whether a note was shown."""
+    return connection.execute("SELECT 1 FROM shown_note WHERE digest = ?", (digest,)).get is not None
+
+
+def add_shown_note(connection: Connection, digest: bytes) -> None:
+    """Record that a note was shown."""
+    connection.execute("INSERT OR IGNORE INTO shown_note VALUES (?)", (digest,))
+
+
+def pending_deletions(connection: Connection) -> list[Deletion]:
+    """Read all deletions that wait."""
+    return [Deletion(*row) for row in connection.execute("SELECT node, source, project FROM pending_deletion")]
+
+
+def add_deletions(connection: Connection, deletions: Iterable[Deletion]) -> None:
+    """Record deletions that wait."""
+    connection.executemany("INSERT OR IGNORE INTO pending_deletion VALUES (?, ?, ?)", deletions)
+
+
+def remove_deletion(connection: Connection, deletion: Deletion) -> None:
+    """Forget a deletion that is done."""
+    connection.execute("DELETE FROM pending_deletion WHERE node = ? AND source = ? AND project = ?", deletion)
