@@ -273,7 +273,8 @@ def _print_applied(console: Console, found: Any) -> None:
         advice = f"; to add its changes to yours: {shown(found['command'])}" if found["command"] else ""
         console.text(f"created branch {shown(found['branch'])}{advice}")
         if held := found.get("held_back"):
-            console.note(f"held back (uncommitted work, a filter or a submodule): {some_paths(held)}", quotes=True)
+            why = "uncommitted work, a secret, a filter or a submodule"
+            console.note(f"held back ({why}): {some_paths(held)}", quotes=True)
             console.note(f"to take them uncommitted: hivemesh apply {shown(found['task'])[:12]}")
     else:
         list_files(console, found)

@@ -239,7 +239,8 @@ class _Session:
     ) -> Accepted:
         target = await self._target(into, tip, checked)
         repository = target.checkout or self._repository
-        commits = Commits(self._git, self._objects, repository)
+        secrets = await self._job_branch.load_secrets(self._repository, self._objects, self._scratch)
+        commits = Commits(self._git, self._objects, repository, secrets)
         delivery, trees = await self._merged(target, commits)
         checkout = Checkout(self._job_branch, repository, self._scratch) if target.checkout else None
         change = await checkout.plan(delivery.since, self._end, self._order) if checkout else None
@@ -364,8 +365,8 @@ class _Session:
         alone = await commits.trees(Delivery(base.commit, self._end, base.head))
         await self._refuse_conflicts([path for path in held if path not in alone.held], target.name, self._repository)
         message = (
-            f"the job's changes of {named(held)} build on your uncommitted work, or are in a submodule or under a "
-            "filter such as LFS; nothing was changed"
+            f"the job's changes of {named(held)} build on your uncommitted work, may have a secret of a private file, "
+            "or are in a submodule or under a filter such as LFS; nothing was changed"
         )
         switch = f"git switch {'' if target.tip else '-c '}{shlex.quote(target.name)}"
         hint = f"run {switch} and repeat this command, which then leaves these files uncommitted"

@@ -14,6 +14,7 @@ from pathlib import Path
 import trio
 
 from mesh.base.errors import MeshError, Refused
+from node.base.git.repository import Repository
 from node.jobs.branch.base import Base, as_text
 from node.jobs.branch.control_run import Control, make_control
 from node.jobs.branch.inspection import inspect_result, listed
@@ -25,6 +26,7 @@ from node.jobs.state.events import Done, Failed, Inspected, Merged
 from node.tasks.apply.commits import is_ancestor
 from node.tasks.apply.merge import line_count
 from node.tasks.apply.objects import Entry, Objects, Signature, open_scratch
+from node.tasks.apply.sent_secrets import SentSecrets
 from node.tasks.state.context import TaskContext
 from node.tasks.state.ref_store import STORES
 from node.tasks.state.set_aside import keep_only_copies
@@ -152,6 +154,17 @@ class JobBranch:
                 if end == one and await is_ancestor(self.context.own_git, Path(self.base.top), commit, tip):
                     return one
         return order[0]
+
+    async def load_secrets(self, repository: Repository, objects: Objects, scratch: Path) -> SentSecrets:
+        """Collect the private files that the job's steps have had, also before its updates."""
+        snapshots = {self.base.commit: self.base.head}
+        for name in await self.refs.own("rebased"):
+            since, _, head = name.rpartition("/")[2].partition("-")
+            if head:
+                snapshots[since] = head
+        secrets = SentSecrets(self.context, repository, objects, scratch)
+        await secrets.add_trees(snapshots)
+        return secrets
 
     async def moved(self) -> bool:
         """Return whether the base branch has left the commit at which the job started; False if that cannot be read."""

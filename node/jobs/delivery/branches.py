@@ -19,6 +19,7 @@ from hive.redaction.redact import redact_secrets
 from mesh.base.errors import Refused
 from mesh.base.printable import one_line
 from node.base.git.command import GitFailed, last_line
+from node.base.git.repository import find_repository
 from node.jobs.branch.base import HEADS, named
 from node.jobs.branch.branch import JobBranch
 from node.jobs.branch.skipped_hooks import find_hooks
@@ -27,7 +28,7 @@ from node.jobs.delivery.remote import RemoteGit
 from node.jobs.delivery.transports import read_token
 from node.jobs.state.stack import Site
 from node.tasks.apply.commits import is_ancestor
-from node.tasks.apply.objects import DURABLE, Signature, conflict_paths
+from node.tasks.apply.objects import DURABLE, Signature, conflict_paths, open_scratch
 
 _SEEN, _OWN = "seen/", "own/"
 """Below the job's refs: the remote's branches, and the commits that the job made beside its own branch."""
@@ -196,6 +197,22 @@ class Branches:
                 f"files under a git filter cannot be pushed by a job: {named(found)}",
                 reason="filter",
                 hint=f"hivemesh job accept {self._job_branch.job[:12]}",
+            )
+
+    async def check_no_secrets(self, old: str, new: str) -> None:
+        """Refuse commits that have something of a private file, in any version of a file or in a message."""
+        job_branch = self._job_branch
+        repository = await find_repository(job_branch.context.own_git, self._top)
+        if repository is None:
+            raise Refused(f"the repository of that job is no longer at {self._top}", reason="no_repository")
+        async with job_branch.open_objects() as objects, open_scratch(job_branch.context) as scratch:
+            secrets = await job_branch.load_secrets(repository, objects, scratch)
+            leaks = await secrets.search(old, new, old)
+        if found := [*sorted(leaks.paths), *(f"the message of {commit[:12]}" for commit in sorted(leaks.messages))]:
+            raise Refused(
+                f"a job does not push what may have a secret of a private file: {named(found)}",
+                reason="private",
+                hint=f"hivemesh job accept {job_branch.job[:12]}",
             )
 
     async def _run(self, *args: str) -> None:

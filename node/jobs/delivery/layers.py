@@ -329,6 +329,7 @@ async def _ask_push(look: Look, layer: Layer, below: Layer | None, name: str, si
         [str(one["path"]) for one in changes if one["insertions"] is None],
     )
     await look.branches.check_storable(files)
+    await look.branches.check_no_secrets(old, layer.head)
     diff = await look.job_branch.diff_text(old, layer.head, DIFF_BYTES_MAX)
     if layer.pushed and layer.head == layer.cleared:
         what, about = f"sign a merge and push it to pull request #{layer.number}", look.link(layer)

@@ -443,8 +443,9 @@ class Results:
             await check_branch_name(git, repository.top, name)
         chain = _whole(await self.join(task, repository))
         with on_disk():
+            conversation = with_changes(self._context, task)
             built = await build_commits(
-                self._context, repository, self.repository_of(task), chain.commits[0], chain.commits[-1]
+                self._context, repository, self.repository_of(task), chain.commits[0], chain.commits[-1], conversation
             )
         if not built.tip or (built.held and built.tip == built.base):
             raise Refused(

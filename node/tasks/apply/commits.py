@@ -2,23 +2,27 @@
 
 The work's own commits are taken if the target has their start. Otherwise that start holds uncommitted files, or a
 history that was rewritten since, and each step is made again on top of the branch. A change that cannot be told apart
-from uncommitted work, or that only the user's git can store, is *held back*: it goes into the work tree only.
+from uncommitted work, that only the user's git can store, or that has something of a private file, is *held back*: it
+goes into the work tree only.
 """
 
 from __future__ import annotations
 
 import os
 import shutil
-from dataclasses import dataclass
+from collections.abc import Collection
+from dataclasses import dataclass, replace
 from pathlib import Path
 
 from mesh.base.errors import Refused
 from node.base.git.command import Git, GitFailed, split_paths
 from node.base.git.repository import Repository
 from node.tasks.apply.objects import GITLINK, Entry, Objects, Signature, conflict_paths, index_info
+from node.tasks.apply.sent_secrets import Leaks, SentSecrets
 
 ROUNDS_MAX = 4
 """Times that further files are held back; if conflicts remain, they are reported."""
+HELD_MESSAGE = "The message is held back, since it may have a secret of a private file"
 
 
 @dataclass(frozen=True, slots=True)
@@ -46,6 +50,7 @@ class Trees:
         held: Files whose changes are held back, with their versions at ``Delivery.since``.
         transient: The same for files that only steps in between change, so that no diff of the work shows them.
         conflicts: Files that cannot be merged although others are held back; the trees are then of no use.
+        leaks: What the work's own commits have of private files, or None. With any, they are never taken as they are.
     """
 
     before: str
@@ -54,6 +59,7 @@ class Trees:
     held: dict[str, Entry | None]
     transient: dict[str, Entry | None]
     conflicts: tuple[str, ...] = ()
+    leaks: Leaks | None = None
 
 
 class Commits:
@@ -63,15 +69,30 @@ class Commits:
         git: Runs git with the user's own configuration.
         objects: The repository's objects.
         repository: The user's repository.
+        secrets: The private files that the work had.
     """
 
-    def __init__(self, git: Git, objects: Objects, repository: Repository) -> None:
+    def __init__(self, git: Git, objects: Objects, repository: Repository, secrets: SentSecrets) -> None:
+        self._secrets = secrets
         self._git = git
         self._objects = objects
         self._repository = repository
 
     async def trees(self, delivery: Delivery) -> Trees:
-        """Merge a delivery with its branch and index, and hold back what they conflict with."""
+        """Merge a delivery with its branch and index, and hold back what they conflict with or must not have."""
+        leaks = await self._secrets.search(delivery.since, delivery.end, delivery.tip)
+        if not (leaks.paths or leaks.messages):
+            return await self._merge(delivery, set())
+        # The commits that are made again decide, since their merge takes a hidden edit out of a changed file.
+        private: set[str] = set()
+        while True:
+            trees = replace(await self._merge(delivery, private), leaks=leaks)
+            found = await self._secrets.search(delivery.tip, await self._replay(delivery, trees), delivery.tip)
+            if found.paths <= private:
+                return trees
+            private |= found.paths
+
+    async def _merge(self, delivery: Delivery, private: set[str]) -> Trees:
         objects = self._objects
         start, end = [(await objects.read_commit(commit)).tree for commit in (delivery.since, delivery.end)]
         before = (await objects.read_commit(delivery.tip)).tree if delivery.tip else await objects.empty_tree()
@@ -81,7 +102,7 @@ class Commits:
         changed = await objects.changed_paths(start, end)
         touched = changed.union(os.fsdecode(log).split("\0")) - {""}
         originals = await objects.files(start)
-        held = await self.not_storable(touched, before)
+        held = private | await self.not_storable(touched, before)
         if attributes := {path for path in changed if os.path.basename(path) == ".gitattributes"}:
             # Committed without the files that it concerns, a changed filter would let git store them in clear text.
             feed = os.fsencode("".join(f"{path}\0" for path in touched.union(originals)))
@@ -111,7 +132,7 @@ class Commits:
         """Write the commits, and return the last one; the branch's own if it has all changes."""
         if trees.after == trees.before:
             return delivery.tip
-        if delivery.since == delivery.tip and not (trees.held or trees.transient):
+        if delivery.since == delivery.tip and not (trees.held or trees.transient or trees.leaks):
             return delivery.end
         return await self._replay(delivery, trees)
 
@@ -119,7 +140,8 @@ class Commits:
         """Do as :meth:`write`, and merge the commits into the branch."""
         if trees.after == trees.before:
             return delivery.tip
-        if not trees.held and await is_ancestor(self._git, self._repository.top, delivery.since, delivery.tip):
+        is_whole = not (trees.held or trees.leaks)
+        if is_whole and await is_ancestor(self._git, self._repository.top, delivery.since, delivery.tip):
             side = delivery.end
         else:
             side = await self._replay(delivery, trees)
@@ -135,12 +157,13 @@ class Commits:
         elif not steps.tip or not await is_ancestor(self._git, top, steps.tip, tip):
             return ""
         trees = await self.trees(steps)
-        if trees.held or trees.conflicts:
+        if trees.held or trees.conflicts or trees.leaks:
             return ""
         return steps.end if steps.since == steps.tip else await self._replay(steps, trees)
 
     async def _replay(self, delivery: Delivery, trees: Trees) -> str:
-        return await replay(self._objects, delivery, trees.before, trees.held | trees.transient)
+        held_messages = trees.leaks.messages if trees.leaks else ()
+        return await replay(self._objects, delivery, trees.before, trees.held | trees.transient, held_messages)
 
     async def not_storable(self, paths: set[str], tree: str) -> set[str]:
         """Find the paths that only the user's own git can commit: those in submodules, and those that a filter such as
@@ -159,9 +182,15 @@ class Commits:
         return found | {path for path, value in zip(fields[0::3], fields[2::3], strict=True) if value in drivers}
 
 
-async def replay(objects: Objects, delivery: Delivery, before: str, unchanged: dict[str, Entry | None]) -> str:
+async def replay(
+    objects: Objects,
+    delivery: Delivery,
+    before: str,
+    unchanged: dict[str, Entry | None],
+    held_messages: Collection[str] = (),
+) -> str:
     """Make each step again on top of the branch, whose tree is ``before``; one that conflicts by itself becomes part of
-    the next.
+    the next. The commits in ``held_messages`` lose their messages.
     """
     last, last_tree = delivery.tip, before
     start = (await objects.read_commit(delivery.since)).tree
@@ -171,7 +200,8 @@ async def replay(objects: Objects, delivery: Delivery, before: str, unchanged: d
         wanted = await objects.with_files(step.tree, unchanged) if unchanged else step.tree
         tree, conflicts = await objects.merge(start, before, wanted)
         if not conflicts and tree != last_tree:
-            last = await objects.write_commit(tree, filter(None, [last]), step.message, step.signature)
+            message = HELD_MESSAGE if commit in held_messages else step.message
+            last = await objects.write_commit(tree, filter(None, [last]), message, step.signature)
             last_tree = tree
     return last
 

@@ -7,6 +7,7 @@ its commits are made again on a commit of the user, in a scratch repository, and
 from __future__ import annotations
 
 import os
+from collections.abc import Iterable
 from dataclasses import dataclass
 from pathlib import Path
 
@@ -18,8 +19,10 @@ from node.base.git.repository import Repository
 from node.tasks.apply.commits import Commits, Delivery
 from node.tasks.apply.objects import Objects, open_scratch
 from node.tasks.apply.plan import name_some
+from node.tasks.apply.sent_secrets import SentSecrets
 from node.tasks.requester.received_objects import copy_missing
 from node.tasks.state.context import TaskContext
+from node.tasks.state.task import Task
 
 
 @dataclass(frozen=True, slots=True)
@@ -37,7 +40,9 @@ class OwnCommits:
     held: list[str]
 
 
-async def build_commits(context: TaskContext, repository: Repository, source: Path, since: str, end: str) -> OwnCommits:
+async def build_commits(
+    context: TaskContext, repository: Repository, source: Path, since: str, end: str, tasks: Iterable[Task] = ()
+) -> OwnCommits:
     """Write the commits of some work into the user's repository; no ref moves.
 
     Args:
@@ -46,6 +51,7 @@ async def build_commits(context: TaskContext, repository: Repository, source: Pa
         source: Bare repository that has the work.
         since: The snapshot on which the work began.
         end: Its last commit.
+        tasks: Those that did the work, which may have got further private files.
 
     Raises:
         Refused: Git cannot make the commits.
@@ -57,14 +63,19 @@ async def build_commits(context: TaskContext, repository: Repository, source: Pa
             make_bare(repo, sha256=repository.sha256, alternates=[source / "objects", repository.objects])
             objects = Objects(context, scratch, repo / "objects", sha256=repository.sha256)
             changed = await objects.changed_paths(since, end)
+            start = await _users_commit(git, repository, source, since)
             if await objects.run("rev-list", "--max-count=1", since, f"^{end}"):
                 # A moved session commits beside its snapshot, so its commits lack what it left uncommitted.
                 bases = [await _users_commit(git, repository, source, end)]
                 changed &= await objects.changed_paths(bases[0] or await objects.empty_tree(), end)
             else:
                 # What the work builds on may have been committed since.
-                bases = [await _users_commit(git, repository, source, since), repository.head or ""]
-            commits = Commits(git, objects, repository)
+                bases = [start, repository.head or ""]
+            secrets = SentSecrets(context, repository, objects, scratch)
+            await secrets.add_trees({since: start or repository.head or ""})
+            for task in tasks:
+                await secrets.add_task(task)
+            commits = Commits(git, objects, repository, secrets)
             tries = [
                 await _build_on(commits, Delivery(since, end, base), changed)
                 for base in dict.fromkeys(filter(None, bases)) or [""]
@@ -146,5 +157,5 @@ def held_back(paths: list[str]) -> str:
     """Name the files whose changes are in no commit, and say why."""
     return (
         f"the changes of {name_some(tuple(map(os.fsencode, paths)))} are held back: they build on uncommitted work, "
-        "or are in a submodule or under a filter"
+        "may have a secret of a private file, or are in a submodule or under a filter"
     )

@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import os
 import re
-from collections.abc import AsyncIterator, Collection, Iterable, Mapping
+from collections.abc import AsyncIterator, Collection, Iterable, Mapping, Sequence
 from contextlib import asynccontextmanager
 from pathlib import Path
 from typing import NamedTuple
@@ -159,9 +159,22 @@ class Objects:
 
     async def changes(self, before: str, after: str, *options: str) -> list[Change]:
         """List the files that differ between two trees or commits."""
-        fields = os.fsdecode(
-            await self.run("diff-tree", "-r", "-z", "--raw", "--no-renames", *options, before, after)
-        ).split("\0")
+        return await self._diff(*options, before, after)
+
+    async def new_versions(self, revisions: Sequence[str]) -> set[tuple[str, str]]:
+        """List the path and id of each file that some commits add or change, given the arguments of ``rev-list``."""
+        commits = await self.run("rev-list", *revisions)
+        changes = await self._diff("--stdin", "-m", "--root", "--no-commit-id", feed=commits)
+        return {(path, after.id) for path, _, after in changes if after is not None and after.mode != GITLINK}
+
+    async def messages(self, revisions: Sequence[str]) -> dict[str, bytes]:
+        """Read the messages of the same commits, by their ids."""
+        fields = (await self.run("log", "-z", "--format=%H%x00%B", *revisions)).split(b"\0")
+        return dict(zip(map(os.fsdecode, fields[0::2]), fields[1::2], strict=False))
+
+    async def _diff(self, *args: str, feed: bytes = b"") -> list[Change]:
+        output = await self.run("diff-tree", "-r", "-z", "--raw", "--no-renames", *args, feed=feed)
+        fields = os.fsdecode(output).split("\0")
         found = []
         for head, path in zip(fields[0::2], fields[1::2], strict=False):
             old_mode, new_mode, old_id, new_id, _ = head[1:].split(" ")
@@ -196,22 +209,32 @@ class Objects:
         ids = dict.fromkeys(entry.id for entry in entries if entry is not None and entry.mode != GITLINK)
         if not ids:
             return {}
-        sizes: dict[str, int] = {}
-        left = TEXTS_BYTES_MAX
-        for row in (
-            (await self.run("cat-file", "--batch-check=%(objectname) %(objectsize)", feed=_lines(ids)))
-            .decode()
-            .splitlines()
-        ):
-            one, size = row.split(" ")
-            if size.isdigit() and int(size) <= min(TEXT_BYTES_MAX, left):
-                sizes[one] = int(size)
-                left -= int(size)
+        sizes = await self.sizes(ids, TEXT_BYTES_MAX, TEXTS_BYTES_MAX)
         output, at, found = await self.run("cat-file", "--batch=", feed=_lines(sizes)), 1, {}
         for one, size_bytes in sizes.items():
             found[one] = output[at : at + size_bytes].decode("utf-8", "surrogateescape")
             at += size_bytes + 2
         return found
+
+    async def sizes(self, ids: Iterable[str], bytes_max: int, total_bytes_max: int) -> dict[str, int]:
+        """Return the sizes of files by their ids, without those that are missing or beyond the limits."""
+        sizes: dict[str, int] = {}
+        left = total_bytes_max
+        rows = await self.run("cat-file", "--batch-check=%(objectname) %(objectsize)", feed=_lines(dict.fromkeys(ids)))
+        for row in rows.decode().splitlines():
+            blob, size = row.split(" ")
+            if size.isdigit() and int(size) <= min(bytes_max, left):
+                sizes[blob] = int(size)
+                left -= int(size)
+        return sizes
+
+    async def export(self, ids: Iterable[str], folder: Path) -> None:
+        """Write files into an empty folder, each with its id as its name."""
+        env = {"GIT_INDEX_FILE": str(self._bare / "index"), "GIT_WORK_TREE": str(folder)}
+        files = {blob: Entry("100644", blob) for blob in ids}
+        await self.run("read-tree", "--empty", env=env)
+        await self.run("update-index", "-z", "--index-info", feed=index_info(files, self._absent), env=env)
+        await self.run("checkout-index", "-a", env=env)
 
     async def with_files(self, tree: str, files: Mapping[str, Entry | None]) -> str:
         """Write a tree in which some files of a tree or commit are replaced, added, or removed (None)."""

@@ -69,6 +69,11 @@ def read_values(place: str, size_bytes: int) -> set[bytes]:
     content = as_utf8(read_plain(place, size_bytes, follow=True) or b"")
     if b"\0" in content:
         return set()
+    return find_values(content)
+
+
+def find_values(content: bytes) -> set[bytes]:
+    """Return the values of a text."""
     matches = (match for pattern in _VALUES for match in pattern.finditer(content))
     texts = {match[match.lastindex or 0].strip() for match in matches}
     values = {text for text in texts if len(text) >= LONG_BYTES}
@@ -149,17 +154,24 @@ class WithheldFiles:
         paths: Those paths.
         generated: The folders that tools have written, with a final slash.
         tracked: Lists the tracked files, which few searches need.
+        values: The values that count, each with its file; by default all that the files have.
     """
 
     def __init__(
-        self, top: str, paths: Iterable[str], generated: tuple[str, ...], tracked: Callable[[], TrackedFiles]
+        self,
+        top: str,
+        paths: Iterable[str],
+        generated: tuple[str, ...],
+        tracked: Callable[[], TrackedFiles],
+        values: Mapping[bytes, str] | None = None,
     ) -> None:
         self._top = top
         self._tracked = tracked
         self._files: dict[str, os.stat_result] = {}
         self._by_size = defaultdict[int, list[str]](list)
         self._by_name = defaultdict[str, list[str]](list)
-        self._values: dict[bytes, str] = {}
+        self._values = dict(values or {})
+        self._reads_values = values is None
         self._is_complete = self._add(sorted({path.removesuffix("/") for path in paths}), generated)
 
     def _add(self, waiting: list[str], generated: tuple[str, ...]) -> bool:
@@ -171,7 +183,7 @@ class WithheldFiles:
                     self._files[path] = state
                     self._by_size[state.st_size].append(path)
                     self._by_name[os.path.basename(path)].append(path)
-                    if has_values(path, state.st_size, is_generated=path.startswith(generated)):
+                    if self._reads_values and has_values(path, state.st_size, is_generated=path.startswith(generated)):
                         self._values |= dict.fromkeys(read_once(read_values, place, state), path)
                 # An agent's folder may have another work tree, with the same builds.
                 elif stat.S_ISDIR(state.st_mode) and not os.path.isfile(f"{place}/.git"):

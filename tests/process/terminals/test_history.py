@@ -20,9 +20,11 @@ pytestmark = [needs_tmux, pytest.mark.skipif(shutil.which("bwrap") is None, reas
 
 
 def work(name: str) -> str:
-    """Return a script that makes a change of its own, and also changes each private file."""
+    """Return a script that makes a change of its own, changes each private file, and leaves copies of some."""
     private = "private/pay.csv library/source.c notes.txt"
-    return f"echo own work of {name} > {name}.py; for one in {private}; do echo {name} >> $one; done"
+    changes = f"for one in {private}; do echo {name} >> $one; done"
+    copies = "cp private/pay.csv pay.csv; sed -i.bak s/of/in/ assumed.ini"
+    return f"echo own work of {name} > {name}.py; {changes}; {copies}"
 
 
 def shell(node: Node, folder: Path, script: str) -> None:

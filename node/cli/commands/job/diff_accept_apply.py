@@ -159,6 +159,7 @@ def _print_accepted(console: Console, found: Any) -> None:
     if found["uncommitted"]:
         console.warn(
             "changed in the work tree but not committed, because the change builds on uncommitted work, "
+            "may have a secret of a private file, "
             f"or is in a submodule or under a filter such as LFS: {some_paths(found['uncommitted'])}"
         )
     if found["runs_later"]:

@@ -34,6 +34,7 @@ class Remote:
         self.signer = SimpleNamespace(newest=self._same, is_wanted=returning(False), rewrite=returning("SIGNED"))
         self.messages, self.rewritten, self.others = returning(""), returning([]), returning([])
         self.check_storable, self.fork_point = returning(), returning("m")
+        self.check_no_secrets = returning()
 
     async def _same(self, commit):
         return commit
