@@ -133,12 +133,25 @@ class Run:
         return "".join(filter(str.isalnum, text)) in "".join(filter(str.isalnum, self.window.screen()))
 
 
+def _offer_goals(agents: Agents) -> None:
+    """Give Codex a list of models without persistent mode; with that mode, a new session has no goals."""
+    catalog = json.loads(agents.run("codex", "debug", "models", "--bundled").out)
+    for model in catalog["models"]:
+        levels = model["supported_reasoning_levels"]
+        model["supported_reasoning_levels"] = [level for level in levels if level["effort"] != "persistent"]
+    (agents.user / "models.json").write_text(json.dumps(catalog))
+    config = agents.user / ".codex/config.toml"
+    config.write_text(f'model_catalog_json = "{agents.user}/models.json"\n{config.read_text()}')
+
+
 @contextmanager
-def open_site(folder: Path) -> Iterator[Site]:
+def open_site(folder: Path, *, has_goals: bool = False) -> Iterator[Site]:
     with open_network(folder) as network, open_offline() as namespace:
         laptop, mini = network.mesh("laptop", "mini")
         with open_agents(mini, namespace) as agents:
             agents.environ["COPILOT_ALLOW_ALL"] = "true"  # It also trusts the folder.
+            if has_goals:
+                _offer_goals(agents)
             name_answerers(mini, laptop)
             mini.run("init", "--yes")
             agents.trust_hooks()
@@ -147,7 +160,7 @@ def open_site(folder: Path) -> Iterator[Site]:
 
 @pytest.fixture(scope="module")
 def site(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Site]:
-    with open_site(tmp_path_factory.mktemp("stops")) as opened:
+    with open_site(tmp_path_factory.mktemp("stops"), has_goals=True) as opened:
         yield opened
 
 
@@ -285,6 +298,25 @@ def test_now_ends_the_command_of_an_earlier_turn_of_a_goal(site: Site):
     finally:
         (folder / "enough").touch()
         run.window.close()
+
+
+def test_a_pause_ends_the_turn_of_codex_in_persistent_mode(own_site: Site):
+    if '"persistent"' not in own_site.agents.run("codex", "debug", "models", "--bundled").out:
+        pytest.skip("this Codex has no persistent mode")
+    folder = repository(own_site.mini, "endless")
+    run = Run(own_site, folder, own_site.agents.terminal("codex", folder))
+    run.window.prompt("/goal")
+    run.window.until("the mode is on", lambda: "persistent" in run.window.screen().lower())
+    own_site.agents.models.ends_turns = False
+    run.release(0)
+    run.window.prompt("HOLD endless-0", "SAY watching")
+    run.window.until("the model is asked again without a call", lambda: run.requests() > 2)
+    run.stop("pause")
+    run.wait_row("it stands still", lambda row: row["status"] == "your_turn" and not row.get("stopping"))
+    before = run.requests()
+    time.sleep(QUIET_S)
+    assert run.requests() == before
+    assert run.window.alive()
 
 
 def test_a_pause_interrupts_the_sub_agent_of_codex_too(site: Site):
