@@ -115,7 +115,7 @@ def test_a_plain_yes_to_a_plan_gives_manual_mode_and_another_mode_is_chosen(desk
         while (before := mode_of(claude)) != "plan mode" or not left:
             claude.keys("BTab")
             left = claude.until("the mode has changed", lambda before=before: mode_of(claude) != before)
-        path.write_text("Mend it.\n")
+        path.write_text(f"Mend it.\nAttempt {number}\n")  # Claude Code does not ask again about the same plan.
         claude.prompt("TOOL ExitPlanMode {}", f"SAY over{number}")
         plan = desk.item(shop, claude, mode="dialog")
         assert "approval of a plan" in plan["what"]

@@ -47,6 +47,14 @@ class _Hook(HookPart):
         "Codex did not take the wake-up; after an interruption it reads its queue only when its next turn ends."
     )
 
+    def read(self, event: str, fields: Json) -> Json:
+        given = fields.get("tool_input")
+        if event != "PermissionRequest" or fields.get("tool_name") != "Bash" or not isinstance(given, dict):
+            return fields
+        # That is the usual reason for a prompt. The server's prompt does not state it, and would seem another call.
+        usual = ("sandbox_permissions", "require_escalated")
+        return {**fields, "tool_input": dict(item for item in given.items() if item != usual)}
+
     def encode(self, reply: Reply) -> Json:
         return {"systemMessage": reply.text} if reply.act == "advise" else common_form(reply)
 
