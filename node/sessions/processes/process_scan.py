@@ -364,6 +364,7 @@ class Openers:
     def __init__(self, folders: AgentFolders) -> None:
         self._folders = folders
         self._known: dict[str, int | None] = {}
+        self._clients: dict[str, int] = {}
 
     def read(self, look: ProcessLook, now_ms: int) -> dict[str, int | None]:
         """Return the terminals' process ids by session: None while the log may still show one, and 0 if it does not.
@@ -377,9 +378,13 @@ class Openers:
             if (found := sessions_of(one.agent).creation_of(one.path or one.session))
         }
         self._known = {session: self._known.get(session) for session in created}
+        served = [terminal for terminal in look.terminals if not terminal.standalone]
+        running = {terminal.pid for terminal in served}
+        self._clients = {client: pid for client, pid in self._clients.items() if pid in running}
         for session, (agent, created_ms) in created.items():
             if self._known[session] is None:
-                pid = sessions_of(agent).opener(self._folders.get(agent, ()), created_ms)
+                starts = {terminal.pid: terminal.life.started_ms for terminal in served if terminal.agent == agent}
+                pid = sessions_of(agent).opener(self._folders.get(agent, ()), created_ms, starts, self._clients)
                 may_come = -EARLY_MS <= now_ms - created_ms < LOGGED_MS
                 self._known[session] = 0 if pid is None and not may_come else pid
         return dict(self._known)

@@ -6,7 +6,7 @@ import glob
 import os
 import re
 import uuid
-from collections.abc import Collection, Sequence
+from collections.abc import Collection, Mapping, Sequence
 from pathlib import Path
 
 from mesh.base.clock import parse_rfc3339_ms
@@ -100,10 +100,12 @@ class _Sessions(SessionsPart):
         found = _ID.search(name)
         return (found[0], int(found[1] + found[2], 16)) if found else None
 
-    def opener(self, folders: Sequence[Path], created_ms: int) -> int | None:
+    def opener(
+        self, folders: Sequence[Path], created_ms: int, starts: Mapping[int, int], clients: dict[str, int]
+    ) -> int | None:
         from node.base.agents.codex.log_database import find_opener
 
-        return find_opener(folders, created_ms)
+        return find_opener(folders, created_ms, starts, clients)
 
     async def interrupt(self, folder: Path, session: str, *, ends_commands: bool) -> None:
         from node.base.agents.codex.interrupt import interrupt_session

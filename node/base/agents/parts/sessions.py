@@ -10,7 +10,7 @@ fork has ``forked``, and a result that may have failed before the hook has ``ran
 
 from __future__ import annotations
 
-from collections.abc import Callable, Collection, Iterator, Sequence
+from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from pathlib import Path
 from typing import TYPE_CHECKING, NamedTuple, Protocol
@@ -323,8 +323,16 @@ class SessionsPart:
         """Return the id and creation time of a session, given its id or its transcript's path, for :meth:`opener`."""
         return None
 
-    def opener(self, folders: Sequence[Path], created_ms: int) -> int | None:
+    def opener(
+        self, folders: Sequence[Path], created_ms: int, starts: Mapping[int, int], clients: dict[str, int]
+    ) -> int | None:
         """Read which terminal's process opened a session in the shared server. May block.
+
+        Args:
+            folders: The agent's folders.
+            created_ms: Time of the session's creation.
+            starts: Start time of each of its terminals, by process.
+            clients: Process of each connection to the server; the caller keeps what is added.
 
         Returns:
             Its id, 0 if that cannot be told, or None if it is not logged yet.
