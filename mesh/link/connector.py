@@ -19,7 +19,7 @@ from typing import Protocol
 import trio
 
 from mesh.base.errors import MeshError, Refused, Unreachable
-from mesh.base.tls_roots import client_context
+from mesh.base.tls_client import client_context
 from mesh.link.address import Address
 from mesh.link.http_proxy import PROXY, SET_PROXY, Blocked, Proxy
 from mesh.link.transport import (

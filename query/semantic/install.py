@@ -15,7 +15,7 @@ from mesh.base.db import replace_private
 from mesh.base.errors import Damaged, OurFault, Unreachable, Usage, write_fault
 from mesh.base.printable import one_line
 from mesh.base.readonly_db import remove_leftovers
-from mesh.base.tls_roots import client_context
+from mesh.base.tls_client import client_context
 from query.semantic.libraries import import_libraries
 from query.semantic.model_files import FILES, ModelFile, models_dir, stored_path
 

@@ -27,7 +27,8 @@ NEAR_S = 60
 class Authority:
     """Issues ``cert.pem`` and ``key.pem`` in a folder; its own certificate is ``ca.pem``."""
 
-    def __init__(self, folder: Path) -> None:
+    def __init__(self, folder: Path, *, is_strict: bool = True) -> None:
+        self._is_strict = is_strict
         self.file, self.certificate_file, self.key_file = (folder / name for name in ("ca.pem", "cert.pem", "key.pem"))
         self._key = ec.generate_private_key(ec.SECP256R1())
         self._name = x509.Name.from_rfc4514_string("CN=Test authority")
@@ -63,7 +64,8 @@ class Authority:
             x509.AuthorityKeyIdentifier.from_issuer_public_key(self._key.public_key()),
         )
         for extension in (*extensions, *ids):
-            builder = builder.add_extension(extension, critical=isinstance(extension, x509.BasicConstraints))
+            is_critical = self._is_strict and isinstance(extension, x509.BasicConstraints)
+            builder = builder.add_extension(extension, critical=is_critical)
         return builder.sign(self._key, hashes.SHA256())
 
 

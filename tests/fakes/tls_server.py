@@ -46,9 +46,9 @@ class TlsServer(HTTPServer):
         self._authority = authority
         self._context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
 
-    def certify(self, name: str) -> None:
-        """Show a valid certificate for a name from now on."""
-        self._authority.issue(name)
+    def certify(self, name: str, days: tuple[float, float] = (-1, 89)) -> None:
+        """Show a certificate for a name from now on, valid between two days from now."""
+        self._authority.issue(name, days=days)
         self._context.load_cert_chain(self._authority.certificate_file, self._authority.key_file)
 
     def finish_request(self, request: Any, client_address: Any) -> None:

@@ -19,7 +19,7 @@ from urllib.parse import quote, unquote_to_bytes, urlsplit
 import trio
 
 from mesh.base.errors import OurFault, PeerFault
-from mesh.base.tls_roots import client_context
+from mesh.base.tls_client import client_context
 from mesh.link.address import Address
 from mesh.link.http_proxy import PLAIN_PROXY, PROXY, Blocked
 

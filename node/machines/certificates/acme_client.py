@@ -21,9 +21,11 @@ from cryptography.hazmat.primitives.serialization import Encoding, NoEncryption,
 from josepy.errors import Error as JoseError
 from josepy.jwa import ES256
 from josepy.jwk import JWK, JWKEC
+from requests.adapters import HTTPAdapter
 
 from mesh.base.clock import read_clock
 from mesh.base.errors import Refused
+from mesh.base.tls_client import client_context
 from node import VERSION
 from node.base.system.retry_after import retry_after_ms_untrusted
 
@@ -42,6 +44,18 @@ _BAD_REPLY = (errors.Error, JoseError, x509.ExtensionNotFound, ValueError, Looku
 def new_key() -> bytes:
     """Make a P-256 key in PEM format."""
     return ec.generate_private_key(ec.SECP256R1()).private_bytes(Encoding.PEM, PrivateFormat.PKCS8, NoEncryption())
+
+
+class _SystemTrust(HTTPAdapter):
+    """Makes the library ``requests`` verify as our other clients do, also behind a proxy."""
+
+    def __init__(self) -> None:
+        super().__init__()
+        self._context = client_context()
+
+    def build_connection_pool_key_attributes(self, *args: Any, **kwargs: Any) -> Any:
+        host, pool = super().build_connection_pool_key_attributes(*args, **kwargs)
+        return host, {**pool, "ssl_context": self._context}
 
 
 class AcmeClient:
@@ -103,6 +117,7 @@ class AcmeClient:
     def _connect(self) -> Iterator[client.ClientV2]:
         roots: Any = os.environ.get("SSL_CERT_FILE") or True
         net = client.ClientNetwork(alg=ES256, verify_ssl=roots, user_agent=f"hivemesh/{VERSION}", timeout=REQUEST_S)
+        net.session.mount("https://", _SystemTrust())
         net.session.hooks["response"].append(self._note_wait)
         try:
             with net.session:

@@ -11,7 +11,7 @@ from ipaddress import ip_address
 
 from mesh.base.clock import rfc3339
 from mesh.base.errors import Refused
-from mesh.base.tls_roots import client_context
+from mesh.base.tls_client import client_context
 from node.base.system.files import read_plain
 
 FILE_BYTES_MAX = 256 * 1024

@@ -25,7 +25,7 @@ from http.client import HTTPConnection, HTTPException, HTTPSConnection
 from urllib.parse import urlsplit
 
 from mesh.base.errors import Refused
-from mesh.base.tls_roots import client_context
+from mesh.base.tls_client import client_context
 from node.base.agents.api_usage import UsageMeter
 from node.base.agents.pricing import PRICES
 from node.base.config.egress_rules import CREDENTIAL_HOST

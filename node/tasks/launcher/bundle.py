@@ -8,11 +8,13 @@ therefore breaks no running task, and none that the node still starts before it 
 from __future__ import annotations
 
 import marshal
+import sys
 from importlib.machinery import SourceFileLoader
 from importlib.util import find_spec
 from types import CodeType
 from typing import Any
 
+from mesh.base import tls_client
 from node.tasks.executor.importer import start_code
 
 ENTRY = "node.tasks.executor.main"
@@ -20,6 +22,12 @@ IMPORTER = "node.tasks.executor.importer"
 FORK_SERVER = "node.tasks.executor.fork_server"
 _LOADERS = ("node.base.agents.record", "node.base.agents.registry")
 """Modules that import only types, and load agents' parts by name; a bundle lists the parts that it needs."""
+_LIBRARIES = {
+    "node.tasks.executor.egress_proxy": ("ifaddr._posix", "ifaddr._shared"),
+    # It has loaded only the modules that work on this system.
+    tls_client.__name__: tuple(name for name in list(sys.modules) if name.startswith("truststore.")),
+}
+"""Modules of libraries, by the module of ours that needs them."""
 
 CODE = start_code(ENTRY)
 """First code that an executor's interpreter runs."""
@@ -53,7 +61,7 @@ def collect(*entries: str) -> dict[str, tuple[bool, bytes]]:
         assert code is not None
         found[name] = spec.submodule_search_locations is not None, marshal.dumps(code)
         imported = () if name in _LOADERS else _imported(code)
-        rest |= {name.rpartition(".")[0], *imported} - {"", *found}
+        rest |= {name.rpartition(".")[0], *imported, *_LIBRARIES.get(name, ())} - {"", *found}
     return found
 
 
@@ -67,7 +75,7 @@ def _imported(code: CodeType) -> set[str]:
     return names.union(*(_imported(inner) for inner in code.co_consts if isinstance(inner, CodeType)))
 
 
-MODULES = collect(ENTRY, FORK_SERVER, IMPORTER, "ifaddr._posix", "ifaddr._shared")
+MODULES = collect(ENTRY, FORK_SERVER, IMPORTER)
 """Modules of an executor, collected when the node starts so that they belong to its own version."""
 
 

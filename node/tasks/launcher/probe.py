@@ -21,7 +21,7 @@ from pathlib import Path
 import trio
 
 from mesh.base.printable import one_line
-from mesh.base.tls_roots import BUNDLES
+from mesh.base.tls_client import BUNDLES
 from node.base.config.sandbox_paths import is_below
 from node.base.supervisor import contained
 from node.base.system.optional_calls import memory_file

@@ -21,7 +21,7 @@ exec(marshal.loads(modules['node.tasks.executor.importer'][1]))
 use(modules)
 for name in modules:
     __import__(name)
-print(*sorted(name for name in sys.modules if name.split(".")[0] in ("ifaddr", "mesh", "node")))
+print(*sorted(name for name in sys.modules if name.split(".")[0] in ("ifaddr", "mesh", "node", "truststore")))
 """
     done = subprocess.run(
         [sys.executable, "-I", "-S", "-c", code], input=marshal.dumps(MODULES), capture_output=True, check=True
