@@ -12,7 +12,6 @@ from __future__ import annotations
 import json
 import posixpath
 import re
-import tomllib
 from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
 from fnmatch import fnmatchcase
@@ -29,6 +28,7 @@ from node.base.messages.agent_config import (
     AgentConfig,
     ConfigFile,
 )
+from node.base.system.toml import parse_toml_untrusted
 
 MODEL = re.compile(r"[A-Za-z0-9][A-Za-z0-9._:/@\[\]-]{0,99}")
 EFFORT = re.compile(r"[a-z]{1,32}")
@@ -362,7 +362,7 @@ class ConfigFormat:
 def parse_table(text: str, *, is_toml: bool = False) -> dict[str, Any] | None:
     """Parse a JSON object or a TOML file; None if it is invalid."""
     try:
-        found = tomllib.loads(text) if is_toml else json.loads(text)
+        found = parse_toml_untrusted(text) if is_toml else json.loads(text)
         json.dumps(found, ensure_ascii=False, default=str).encode()  # Half a surrogate pair could not be written.
     except (ValueError, RecursionError):
         return None

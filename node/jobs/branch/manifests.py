@@ -8,11 +8,11 @@ import configparser
 import io
 import json
 import re
-import tomllib
 from collections import Counter
 from collections.abc import Callable, Mapping
 from typing import Any
 
+from node.base.system.toml import parse_toml_untrusted
 from node.jobs.plan.file_kinds import BUILD_FILES
 
 _JSON_KEYS = (
@@ -201,8 +201,8 @@ _FORMATS: dict[str, _Format] = {
     "package.json": _JSON,
     "composer.json": _JSON,
     "deno.json": _JSON,
-    "pyproject.toml": (tomllib.loads, _write_toml, lambda *_: [key.split(".") for key in _PYPROJECT_KEYS]),
-    "Cargo.toml": (tomllib.loads, _write_toml, lambda *_: [key.split(".") for key in _CARGO_KEYS]),
+    "pyproject.toml": (parse_toml_untrusted, _write_toml, lambda *_: [key.split(".") for key in _PYPROJECT_KEYS]),
+    "Cargo.toml": (parse_toml_untrusted, _write_toml, lambda *_: [key.split(".") for key in _CARGO_KEYS]),
     "setup.cfg": (
         _read_ini,
         _write_ini,

@@ -6,13 +6,13 @@ import json
 import posixpath
 import re
 import shlex
-import tomllib
 from collections.abc import Callable, Collection, Iterable, Iterator, Mapping
 from dataclasses import replace
 from typing import Any
 
 from mesh.base.text import decode
 from node.base.messages.auto_setup import INSTALL_BYTES_MAX, INSTALL_FOLDER_BYTES_MAX, INSTALLS_MAX, Install
+from node.base.system.toml import parse_toml_untrusted
 from node.tasks.environment.installers import INSTALLERS, NODE, PYTHON
 
 READ = ("pyproject.toml", "package.json", "yarn.lock", "setup.py", "setup.cfg")
@@ -21,10 +21,6 @@ DEPTH_MAX = 2
 """Levels of folders below the start folder in which lock files and manifests are looked for."""
 TOML_CHARS_MAX = 256 << 10
 """Longest TOML manifest that is parsed; a longer one counts as empty."""
-DOTS_MAX = 256
-"""Dots in one line of TOML, since tomllib's time and memory grow with the square of a key's parts; with more the file
-counts as empty.
-"""
 _BUILDS_ITSELF = re.compile(r'"postinstall"\s*:(?!\s*"husky( install)?")|scikit_build|mesonpy')
 """Signs of a project that generates code into the cached folders."""
 _NOT_PROJECTS = re.compile(
@@ -360,11 +356,11 @@ def _setuptools_extras(texts: Mapping[str, str]) -> list[str]:
 
 def parse_toml(text: str) -> dict[str, Any]:
     """Parse TOML; a broken file is empty, and so is one on which the parser would spend too long."""
-    if len(text) > TOML_CHARS_MAX or any(line.count(".") > DOTS_MAX for line in text.split("\n")):
+    if len(text) > TOML_CHARS_MAX:
         return {}
     try:
-        return tomllib.loads(text)
-    except (ValueError, RecursionError):
+        return parse_toml_untrusted(text)
+    except ValueError:
         return {}
 
 

@@ -7,7 +7,6 @@ import os
 import re
 import tempfile
 import time
-import tomllib
 from collections.abc import Mapping, Sequence
 from pathlib import Path
 from typing import Any
@@ -22,6 +21,7 @@ from node.base.agents.config import listed
 from node.base.agents.credentials import Login, read_login_file
 from node.base.agents.parts.plugin import at
 from node.base.agents.program_run import NO_TOOLS, ProgramRun
+from node.base.system.toml import parse_toml_untrusted
 
 _OPTIONS = ("exec", "--json", "--ephemeral", "--skip-git-repo-check", "--sandbox", "read-only", "-")
 _PROVIDER_KEYS = ("model", "model_provider", "model_providers", "openai_base_url", "chatgpt_base_url")
@@ -80,7 +80,7 @@ async def without_tools(program: ProgramRun, login: Login, folder: Path) -> tupl
 async def _provider(folder: Path, login: Login) -> dict[str, Any] | None:
     """Read the user's settings that choose model and provider; None if that provider lacks its login."""
     path = trio.Path(folder, "config.toml")
-    own = tomllib.loads(await path.read_text("utf-8")) if await path.exists() else {}
+    own = parse_toml_untrusted(await path.read_text("utf-8")) if await path.exists() else {}
     own |= own.get("profiles", {}).get(own.get("profile"), {})
     name = own.get("model_provider", "openai")
     provider = own.get("model_providers", {}).get(name, {})

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import base64
 import json
-import tomllib
 from collections.abc import Mapping
 from typing import Any
 
@@ -26,6 +25,7 @@ from node.base.agents.credentials import (
     required_text,
 )
 from node.base.agents.parts.plugin import at
+from node.base.system.toml import parse_toml_untrusted
 
 LOGIN_FILE = "auth.json"
 KEYS = (("CODEX_API_KEY", "CODEX_API_KEY"), ("OPENAI_API_KEY", "CODEX_API_KEY"))
@@ -105,7 +105,7 @@ def _read_config(folder: str) -> dict[str, Any]:
     config: dict[str, Any] = {}
     for path in (f"{SYSTEM_FOLDER}/config.toml", f"{folder}/config.toml", f"{SYSTEM_FOLDER}/managed_config.toml"):
         try:
-            config = merged_settings(config, tomllib.loads(read_settings_file(path).decode("utf-8-sig")))
+            config = merged_settings(config, parse_toml_untrusted(read_settings_file(path).decode()))
         except (ValueError, RecursionError):
             raise invalid_settings(path, "is not valid TOML in UTF-8") from None
     if "profile" not in config:

@@ -6,7 +6,6 @@ import fcntl
 import os
 import re
 import time
-import tomllib
 from collections.abc import Iterable, Iterator, Mapping
 from contextlib import suppress
 from pathlib import Path
@@ -19,6 +18,7 @@ from node.base.agents.session_files import present_places
 from node.base.agents.transcript import mapping
 from node.base.system.disk import make_folders, sync_path
 from node.base.system.files import open_plain, read_plain
+from node.base.system.toml import parse_toml_untrusted
 
 FORKS_MAX = 32
 """Forks of forks whose history is read from their parents' files (Codex); a deeper one is not moved."""
@@ -91,7 +91,7 @@ class CodexFolders(AgentFolders):
 
     def _setting(self, name: str, default: str) -> str:
         with suppress(ValueError, RecursionError):
-            settings = tomllib.loads(
+            settings = parse_toml_untrusted(
                 (read_plain(self.folders[0] / "config.toml", _SETTINGS_BYTES_MAX, follow=True) or b"").decode()
             )
             if isinstance(value := settings.get(name), str):

@@ -10,13 +10,16 @@ from node.base.system.fast_json import loads
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
-    from collections.abc import Mapping
+    from collections.abc import Callable, Mapping
     from typing import Any
 
 
 def provider_facts(environ: Mapping[str, str], transcript: str) -> object:
     """List folder, keys, addresses and account; a transcript names a provider that an option chose."""
-    folder, config = _config(environ)
+    import tomllib  # slow to import
+
+    # A hook has only the standard library. Before Python 3.15, TOML 1.1 therefore leaves the provider unknown.
+    folder, config = _config(environ, tomllib.loads)
     name = config.get("model_provider", "openai")
     if transcript:
         first_line = (read_start(transcript, 1 << 20) or b"").partition(b"\n")[0]
@@ -37,7 +40,9 @@ def provider_name(environ: Mapping[str, str]) -> str:
     """Name the server that the settings choose, or else their provider."""
     from urllib.parse import urlsplit  # slow to import
 
-    _, config = _config(environ)
+    from node.base.system.toml import parse_toml_untrusted
+
+    _, config = _config(environ, parse_toml_untrusted)
     name = config.get("model_provider", "openai")
     address = config.get("model_providers", {}).get(name, {}).get("base_url")
     if name == "openai":
@@ -45,9 +50,7 @@ def provider_name(environ: Mapping[str, str]) -> str:
     return urlsplit(str(address or "")).hostname or str(name)
 
 
-def _config(environ: Mapping[str, str]) -> tuple[str, dict[str, Any]]:
-    import tomllib  # slow to import
-
+def _config(environ: Mapping[str, str], parse: Callable[[str], dict[str, Any]]) -> tuple[str, dict[str, Any]]:
     folder = environ.get("CODEX_HOME") or f"{environ.get('HOME', '')}/.codex"
-    config = tomllib.loads((read_start(f"{folder}/config.toml", FILE_BYTES_MAX) or b"").decode("utf-8-sig"))
+    config = parse((read_start(f"{folder}/config.toml", FILE_BYTES_MAX) or b"").decode("utf-8-sig"))
     return folder, config | config.get("profiles", {}).get(config.get("profile"), {})

@@ -10,12 +10,12 @@ import codecs
 import hashlib
 import json
 import re
-import tomllib
 from collections.abc import Container, Iterator
 from typing import Any
 
 from mesh.base.errors import Usage
 from node.base.agents.parts.plugin import FILE_BYTES_MAX
+from node.base.system.toml import parse_toml_untrusted
 
 PLUGIN_ID = "hivemesh@hivemesh"
 _REGISTRATION = rb"\[(marketplaces\.hivemesh|plugins\.hivemesh@hivemesh)\]"
@@ -34,7 +34,7 @@ def parse_config_untrusted(data: bytes) -> dict[tuple[str, ...], Any]:
     if len(data) > FILE_BYTES_MAX:
         raise Usage(f"it is larger than {FILE_BYTES_MAX >> 20} MiB")
     try:
-        return dict(_values(tomllib.loads(data.decode("utf-8-sig"), parse_float=str), ()))
+        return dict(_values(parse_toml_untrusted(data.decode()), ()))
     except UnicodeDecodeError:
         raise Usage("it is not UTF-8 text", hint="save it as UTF-8, which Codex needs too") from None
     except (ValueError, RecursionError) as error:
@@ -45,6 +45,8 @@ def _values(table: dict[str, Any], above: tuple[str, ...]) -> Iterator[tuple[tup
     for key, value in table.items():
         if isinstance(value, dict):
             yield from _values(value, (*above, key))
+        elif isinstance(value, float | list):
+            yield (*above, key), repr(value)  # Values are compared, and nan does not equal itself.
         else:
             yield (*above, key), value
 
