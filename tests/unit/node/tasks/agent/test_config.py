@@ -149,7 +149,7 @@ def test_a_denied_path_is_denied_in_the_tree_of_the_task(pattern: str, there: st
     assert set(placed_rules(rules, ["/tree/shop"])) - {f"Read({pattern})"} == {f"Read({there})"}
 
 
-@pytest.mark.parametrize("rest", ["prefix_rule(f())", "prefix_rule([])", 'a = "a"\n' + "a = [a, a]\n" * 99])
+@pytest.mark.parametrize("rest", ["prefix_rule(f())", "prefix_rule([])", 'a = "a"\n' + "a = [a, a]\n" * 99 + "len(a)"])
 def test_a_codex_rule_that_is_not_understood_costs_no_other(rest: str):
     rules, is_complete = read_rules(f'prefix_rule(["git", ["push", "gc"]], "forbidden", match=["git gc"])\n{rest}')
     assert rules["forbidden"] == ['prefix_rule(pattern=["git", ["push", "gc"]], decision="forbidden")']
