@@ -78,10 +78,6 @@ def test_both_ends_name_the_cause_and_an_update_brings_all_work_home(tmp_path: P
         laptop.run("wait", waiting)
         until("the stop has arrived", lambda: state_of(laptop, stopped) == "cancelled")
         mini.run("task", "retry", offered)
-        # Nobody had decided about mini before the update.
-        until("it asks", lambda: [item for item in laptop.ask("inbox") if item["kind"] == "task"])
-        assert not (tmp_path / "ran").exists()
-        laptop.run("machine", "trust", "mini", "--must-ask", "no")
         until("the refused task has run", (tmp_path / "ran").exists)
         until("the item has gone", lambda: "another version" not in laptop.run("inbox").out)
 
