@@ -10,17 +10,19 @@ Secrets in files that do not travel with the tree stay at home.
 from __future__ import annotations
 
 import json
+import os
 import posixpath
 import re
 from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
 from fnmatch import fnmatchcase
-from pathlib import PurePosixPath
+from pathlib import Path, PurePosixPath
 from typing import Any, Protocol
 
 from mesh.base.known_secrets import ANY_TOKEN
 from mesh.base.text import decode
-from node.base.agents.denials import Pairs
+from node.base.agents.denials import ClosedPath, Pairs
+from node.base.agents.parts.plugin import read_plist
 from node.base.messages.agent_config import (
     CONFIG_FILES_MAX,
     CONFIG_NAME_BYTES_MAX,
@@ -28,6 +30,7 @@ from node.base.messages.agent_config import (
     AgentConfig,
     ConfigFile,
 )
+from node.base.system.files import read_plain
 from node.base.system.toml import parse_toml_untrusted
 
 MODEL = re.compile(r"[A-Za-z0-9][A-Za-z0-9._:/@\[\]-]{0,99}")
@@ -79,6 +82,7 @@ class Origin:
         is_own: The worker belongs to the same person.
         is_auto: The task has the rights of ``--auto``.
         is_review: The task's tree is under review, so the agent must load nothing from it.
+        is_managed_only: Only an organization's settings are read, as on a worker.
     """
 
     home: str
@@ -90,6 +94,7 @@ class Origin:
     is_own: bool = True
     is_auto: bool = False
     is_review: bool = False
+    is_managed_only: bool = False
 
     @property
     def levels(self) -> list[str]:
@@ -210,7 +215,25 @@ class Collector:
 
     def settings(self, path: str) -> dict[str, Any]:
         """Read a JSON or TOML file; empty if it is missing or invalid."""
-        text = decode(self.read(path) or b"")
+        return self._parsed(path, self.read(path) or b"")
+
+    def managed_settings(self, path: str) -> dict[str, Any]:
+        """Read an organization's file, which is no project's and may have any name; empty if missing or invalid."""
+        if not os.path.exists(path):
+            return {}
+        data = read_plain(path, INSTRUCTIONS_BYTES_MAX, follow=True)
+        if data is None:
+            self.leave_out("the unreadable", self.shown(path))
+            return {}
+        if not path.endswith(".plist"):
+            return self._parsed(path, data)
+        values = read_plist(Path(path))
+        if not isinstance(values, dict):
+            self.leave_out("the invalid", self.shown(path))
+        return table(values)
+
+    def _parsed(self, path: str, data: bytes) -> dict[str, Any]:
+        text = decode(data)
         found = parse_table(text, is_toml=path.endswith(".toml")) if text.strip() else {}
         if found is None:
             self.leave_out("the invalid", self.shown(path))
@@ -346,7 +369,7 @@ class ConfigFormat:
         install: Decides on the worker what takes effect, and trusts nothing that it is given.
         as_rules: Translates denials into the pairs of ``deny`` rules.
         for_gate: The same for those that the agent does not enforce by itself in a task.
-        unreadable_paths: Lists the files that it does not read by itself, as the lines of a ``.gitignore``.
+        closed_paths: Lists the paths that its own sandbox closes for commands, if that is on.
         is_offline: Tells whether the settings keep a session's commands from the internet.
     """
 
@@ -355,7 +378,7 @@ class ConfigFormat:
     install: Callable[[AgentConfig, Target], Installation]
     as_rules: Callable[[Sequence[str]], list[Pairs]]
     for_gate: Callable[[Sequence[str]], list[Pairs]] = lambda denials: []
-    unreadable_paths: Callable[[Sequence[str]], list[str]] = lambda denials: []
+    closed_paths: Callable[[Collector], Iterable[ClosedPath]] = lambda found: ()
     is_offline: Callable[[Collector], bool] = lambda found: False
 
 

@@ -79,6 +79,8 @@ class PlainConfig:
         return paths + [f"{level}/{name}" for level in found.origin.levels for name in self.project_settings]
 
     def _denials(self, found: Collector) -> list[str]:
+        if found.origin.is_managed_only:
+            return []
         return list(self.denials(found, [_parse(found, path) for path in self._settings_files(found)]))
 
     def _collect(self, found: Collector) -> AgentConfig:

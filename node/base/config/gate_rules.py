@@ -71,7 +71,7 @@ _SCOPE = ("project", "branch", "agent", "role")
 _CIRCUMSTANCES = ("not_branch", "cost_usd_below", "recent_errors", "recent_errors_below", "hours")
 _CONDITIONS = ("tool", "command", "path", "url", *_SCOPE, *_FACTS, *_CIRCUMSTANCES)
 _NAMES = {
-    "deny": (*_CONDITIONS, "language", "exact", "say"),
+    "deny": (*_CONDITIONS, "language", "exact", "except", "sandbox", "say"),
     "ask": (*_CONDITIONS, "language", "exact", "say"),
     "allow": (*_CONDITIONS, "exact", "say", "danger", "plain"),
     "when": (*_FACTS, "inbox", *_SCOPE, "for", "times", "content", "then"),
@@ -109,6 +109,7 @@ _FORMS = {
     "conflict": _YES_OR_NO,
     "exact": _YES_OR_NO,
     "plain": _YES_OR_NO,
+    "sandbox": ("yes", "yes"),
     "danger": _YES_OR_NO,
 }
 """Pairs whose case means nothing: the valid values as a regular expression, and in words."""
@@ -387,6 +388,13 @@ def _check_together(action: str, pairs: dict[str, str]) -> None:
         raise ValueError("it needs a condition such as command=, path= or tool=")
     if pairs.get("exact") != "yes" and re.search(r"^(!|\$\{?HOME)|[?\\]|\{[^{},]*+,", pairs.get("path", "")):
         raise ValueError("path knows only /, *, ** and ~; write a line for each alternative")
+    subjects = pairs.keys() & {"path", "url", "command", "exact"}
+    if "except" in pairs and subjects != {"path"}:
+        raise ValueError("except needs path=, and goes with none of command=, url= and exact=")
+    if "sandbox" in pairs and subjects not in ({"path"}, {"url"}):
+        raise ValueError("sandbox needs either path= or url=, and goes with neither command= nor exact=")
+    if "except" in pairs and not all(pairs["except"].split("|")):
+        raise ValueError("except has an empty pattern")
     if "exact" in pairs and not pairs.keys() & {"command", "path", "url"}:
         raise ValueError("exact needs command=, path= or url=")
     if action == "allow" and len(pairs.keys() & {"command", "path", "url"}) > 1:

@@ -80,7 +80,13 @@ def check_call(
     if os.path.lexists(f"{gate_dir}/carried"):  # Most machines have none, and are spared the import.
         from node.hooks.gate.carried import read_carried
 
-        own = {**own, "rules": [*own["rules"], *read_carried(gate_dir, [session, *repositories.tops])]}
+        own = {
+            **own,
+            "rules": [
+                *own["rules"],
+                *read_carried(gate_dir, dict.fromkeys([session, call.tree.top, *repositories.tops])),
+            ],
+        }
     start = own.get("start") or repositories.start
     if start and (hook := find_hook(agent)) and hook.reports_call_folder:
         began_in = call.finder.nearest(resolved(start))

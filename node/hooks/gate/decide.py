@@ -308,9 +308,14 @@ class Decider:
                 return NO
         if rule.get("exact") == "yes":
             return YES if self._is_exact_path(rule, access) else NO
-        if self._places.reaches(rule["path"], access):
+        if self._places.reaches(rule["path"], access) and not self._is_exception(rule, access):
             return YES
         return MAYBE if rule["action"] == "deny" and access.use >= WRITES and access.is_unknown else NO
+
+    def _is_exception(self, rule: Rule, access: Access) -> bool:
+        if "except" not in rule or access.is_unknown:
+            return False
+        return any(self._places.holds(pattern, access.real) for pattern in rule["except"].split("|"))
 
     def _is_exact_path(self, rule: Rule, access: Access) -> bool:
         return access.real in (rule["path"], f"{self._call.tree.top}/{rule['path']}")

@@ -25,11 +25,22 @@ from node.base.peers.asking import ask_all
 from node.base.peers.on_demand import is_reachable
 from node.base.supervisor import Supervisor
 from node.base.system.files import inner_place, opened_folder
+from node.hooks.gate.carried import add_carried
 from node.limits.checkpoints.checkpoint import Checkpoint, hand_over_prompt
 from node.limits.checkpoints.feature import SAVED_CHECKPOINTS
 from node.limits.checkpoints.service import Checkpoints
 from node.limits.quota.question import Successor
 from node.sessions.status.summary import SessionState
+from node.tasks.agent.denials import (
+    HANDED_OVER,
+    agent_lines,
+    compile_carried,
+    load_inheritance,
+    origin_at,
+    received_lines,
+)
+from node.tasks.agent.denied_files import close_for_successor, closes_any_file
+from node.tasks.apply.objects import open_scratch
 from node.tasks.feature import TASKS
 from node.tasks.requester.agent_config import with_agent_config
 from node.tasks.requester.recipients import excluded_machines
@@ -95,7 +106,17 @@ class HandOver:
             raise Refused(f"{successor.machine} has left", reason="not_a_member")
         folder, ref = (state.cwd, "") if terminal is None else await self._fetched(terminal)
         args = {"agent": successor.agent, "prompt": prompt, "cwd": folder}
-        started = await self.starter.open(machine, args, isolated=isolated, ref=ref)
+        context = self.starter.terminals.context
+        top, lines = await trio.to_thread.run_sync(self._denials, state, terminal, folder)
+        if not (successor.gets_copy or isolated):
+            # In the person's own folder no sandbox would keep its commands from what was closed to the first agent.
+            isolated = await trio.to_thread.run_sync(closes_any_file, lines, Path(top))
+        async with open_scratch(context) as holder:
+            # A copy takes the lines of its tree along, and an agent in the tree itself has them from its first call.
+            await self._bind(top, holder, lines)
+            started = await self.starter.open(machine, args, isolated=isolated, ref=ref)
+            if not (successor.gets_copy or isolated):
+                await self._bind(top, self.starter.terminals.folder(started.terminal) / HANDED_OVER, lines)
         notes = [goes_on]
         try:
             paused = {"session": body.session, "reason": "another agent has taken over this work"}
@@ -107,6 +128,21 @@ class HandOver:
         if terminal is not None and ref:
             notes.append(f"before that: hivemesh apply {terminal.id[:12]}")
         return "; ".join(notes)
+
+    def _denials(self, state: SessionState, terminal: Terminal | None, folder: str) -> tuple[str, list[str]]:
+        """Return the top of the tree around a folder, and the denials of a session; blocks, and raises Refused."""
+        context = self.starter.terminals.context
+        origin = origin_at(context, folder)
+        lines = [*agent_lines(context, state.body.agent, origin), *received_lines(context, state.body.session)]
+        if terminal is not None:
+            lines += load_inheritance(self.starter.terminals.folder(terminal.id))
+        return origin.top, lines
+
+    async def _bind(self, top: str, holder: Path, lines: list[str]) -> None:
+        if lines:
+            await trio.Path(holder).mkdir(exist_ok=True)
+            gate_dir = self.starter.terminals.context.settings.gate_dir
+            await trio.to_thread.run_sync(add_carried, gate_dir, top, str(holder), compile_carried(lines))
 
     def _own_copy(self, state: SessionState) -> Terminal | None:
         """Return the session's terminal if that works on a copy which a machine has sent."""
@@ -183,6 +219,7 @@ class HandOver:
             )
             if repository is not None:
                 task, _ = await with_agent_config(context, task, repository)
+            await trio.to_thread.run_sync(close_for_successor, context, task)
             await context.store.put(task)
         await host.restart(terminal.id, prompt=prompt)
 

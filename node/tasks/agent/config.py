@@ -16,12 +16,17 @@ from node.base.agents.catalog import task_part
 from node.base.agents.config import EFFORT, MODEL, Collector, Installation, Origin, Target, is_plain_path, is_within
 from node.base.agents.credentials import Login
 from node.base.messages.agent_config import CONFIG_BYTES_MAX, AgentConfig, ConfigFile
-from node.base.messages.extra_files import some_paths
 from node.base.system.files import inner_place, opened_folder
 from node.base.system.open_at import read_file
 from node.tasks.agent.config_files import ProjectFiles
-from node.tasks.agent.denials import gate_rules, load_inheritance, store_inheritance
-from node.tasks.agent.hidden_paths import hiding_binds, load_hidden
+from node.tasks.agent.denials import (
+    gate_rules,
+    load_inheritance,
+    sandbox_lines,
+    store_inheritance,
+    with_managed_denials,
+)
+from node.tasks.agent.hidden_paths import load_closed
 from node.tasks.launcher.mounts import Bind
 from node.tasks.state.context import TaskContext
 from node.tasks.state.task import Task
@@ -77,10 +82,15 @@ def load_config(context: TaskContext, task: Task) -> AgentConfig:
 
 def config_of(context: TaskContext, task: Task, cwd: Path) -> AgentConfig:
     """Return the configuration of a task's agent that starts in a folder; raises Refused."""
+    agent, folder = agent_of(task.spec), context.folder_of(task.key)
     if task.spec.agent_config:
-        return load_config(context, task)
-    folder = context.folder_of(task.key)
-    return replace(_config_in_tree(agent_of(task.spec), folder / "tree", cwd), rules=tuple(load_inheritance(folder)))
+        config = load_config(context, task)
+    else:
+        config = _config_in_tree(agent, folder / "tree", cwd)
+        config = replace(config, rules=(*config.rules, *load_inheritance(folder)))
+    if context.sandbox == "none":  # The agent reads this machine's files by itself.
+        return config
+    return with_managed_denials(context, agent, config, folder / "tree", cwd)
 
 
 def install_config(
@@ -127,9 +137,11 @@ def install_config(
     # In a terminal the person saves choices in these files.
     locked = installation.locked if is_auto or spec.terminal is None else ()
     binds = tuple(_locks(locked, f"{folder}/home", home, has_mounts=context.has_mounts))
-    if hidden := load_hidden(folder):
-        binds += tuple(hiding_binds(folder, hidden, (trees[0], str(tree))))
-        notes.append(f"denied to the agent, and so to its commands too: {some_paths(hidden)}")
+    closed = load_closed(folder)
+    if is_review:  # Its whole tree is read-only, and no exception may open a part.
+        closed = replace(closed, read_only=(), writable=())
+    binds += closed.binds(folder, (trees[0], str(tree)))
+    notes += closed.notes()
     rules = gate_rules(agent, config)
     return InstalledConfig(installation, model or login.model, effort, binds, tuple(given), tuple(notes), rules)
 
@@ -158,7 +170,7 @@ def _config_in_tree(agent: str, tree: Path, cwd: Path) -> AgentConfig:
     """Collect the tree's written instructions and denials, for an agent that takes over another's terminal."""
     origin = Origin(os.devnull, os.devnull, str(tree), str(cwd), is_own=False)
     found, kind = Collector(ProjectFiles(str(tree), listed=None), origin), task_part(agent).config()
-    return replace(kind.collect(found), deny=tuple(kind.denials(found)))
+    return replace(kind.collect(found), deny=tuple(kind.denials(found)), rules=tuple(sandbox_lines(agent, found)))
 
 
 def _list_files(tree: Path, path: str) -> Iterator[str]:

@@ -7,7 +7,7 @@ from __future__ import annotations
 
 import os
 import re
-from collections.abc import Collection, Iterable, Iterator, Sequence
+from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 from dataclasses import replace
 from pathlib import Path
 from typing import Any
@@ -15,23 +15,27 @@ from typing import Any
 from hive.shell.placeholders import fits
 from mesh.base.errors import Refused
 from node.base.agents.catalog import TASK_AGENTS, task_part
-from node.base.agents.config import Collector, Origin, patterns_from_top
-from node.base.agents.denials import Pairs
+from node.base.agents.config import Collector, Origin, is_within, patterns_from_top
+from node.base.agents.denials import ClosedPath, Pairs, can_be_exception, rule_path
 from node.base.config.gate_rules import InvalidRule, Rule, format_rule, parse_rule_untrusted
 from node.base.messages.agent_config import CARRIED_BYTES_MAX, AgentConfig
 from node.base.projects.clones import is_restricted_as, restricted_by_name
 from node.base.projects.work_tree import TreeFinder
 from node.base.storage.checksummed import read_object, store_object
+from node.hooks.gate.call import Call
 from node.hooks.gate.carried import read_carried
 from node.hooks.gate.check import check_call
 from node.hooks.gate.compiled import compile_rules
+from node.hooks.gate.decide import Decider
 from node.hooks.gate.patterns import TREE
 from node.hooks.gate.repository import RulesInForce
 from node.tasks.agent.config_files import ProjectFiles
-from node.tasks.agent.logins import login_folders
+from node.tasks.agent.logins import login_folder, login_folders
 from node.tasks.state.context import TaskContext
 
 _CAUTION = ("deny", "ask")
+HANDED_OVER = "handed-over"
+"""Empty folder in that of a terminal; while it exists, the denials of the agent before it hold in its tree."""
 _INHERITANCE = "denials.json"
 """File in the folder of an agent's task with all its denials, for the tasks that it starts and an agent that takes
 over.
@@ -46,17 +50,82 @@ def origin_at(context: TaskContext, folder: str) -> Origin:
     return Origin(os.path.realpath(context.shell.home), "", tree.top, start, main_top, context.environment)
 
 
-def read_denials(agent: str, origin: Origin) -> list[str]:
-    """Read the denials of an agent's settings, in its own form; raises Refused if some may be missing."""
+def read_denials(agent: str, origin: Origin) -> tuple[list[str], list[str]]:
+    """Read an agent's denials in its own form, and the lines for what its sandbox closes.
+
+    Raises:
+        Refused: Some may be missing.
+    """
     found = Collector(ProjectFiles(origin.top), origin)
     denials = task_part(agent).config().denials(found)
+    closed = sandbox_lines(agent, found)
     for kind, names in found.left_out.items():
         raise Refused(
             f"the agent's denials cannot be applied, because of {kind} {names[0]}",
             reason="agent_config",
             hint="correct that file, or replace its denials by rules: hivemesh rule add",
         )
-    return denials
+    return denials, closed
+
+
+def with_managed_denials(context: TaskContext, agent: str, config: AgentConfig, tree: Path, cwd: Path) -> AgentConfig:
+    """Add the denials of this machine's managed settings, which a task's sandbox does not show; raises Refused."""
+    home, folder = os.path.realpath(context.shell.home), str(login_folder(context, agent, ""))
+    origin = Origin(home, folder, os.path.realpath(tree), os.path.realpath(cwd), is_managed_only=True)
+    denials, closed = read_denials(agent, origin)
+    # They come last, where no exception of the sender cancels them.
+    return replace(config, deny=(*config.deny, *denials), rules=(*config.rules, *closed))
+
+
+def sandbox_lines(agent: str, found: Collector) -> list[str]:
+    """Write the paths that an agent's own sandbox closes as portable lines; raises Refused."""
+    paths = dict.fromkeys(task_part(agent).config().closed_paths(found))
+    rules = [pairs for closed in paths for pairs in _closed_rules(closed, found.origin)]
+    return [_parse(line).text for line in dict.fromkeys(denial_lines(rules))]
+
+
+def _closed_rules(closed: ClosedPath, origin: Origin) -> Iterator[Pairs]:
+    # A link outside the tree may be another way into it. One in the tree must open nothing.
+    openings = [path if is_within(path, origin.top) else os.path.realpath(path) for path in closed.openings]
+    for pattern in dict.fromkeys((closed.pattern, os.path.realpath(closed.pattern))):
+        inner = [path for path in openings if "**" in patterns_from_top(pattern, path)]
+        if origin.top:
+            yield from _rules_in_tree(pattern, inner, origin.top, is_readable=closed.is_readable)
+    # The task has its own home and system, so only a command that names such a path is denied.
+    pattern = closed.pattern
+    has_openings = any("**" in patterns_from_top(pattern, path) for path in closed.openings)
+    if not (closed.is_readable or has_openings or is_within(pattern, origin.top)):
+        path = f"~{pattern.removeprefix(origin.home)}" if is_within(pattern, origin.home) else f"/{pattern}"
+        yield {"tool": "Bash", "path": rule_path(path)}
+
+
+def _rules_in_tree(pattern: str, openings: Iterable[str], top: str, *, is_readable: bool) -> Iterator[Pairs]:
+    rests = [rest for path in openings for rest in patterns_from_top(path, top)]
+    if "**" in rests:
+        return
+    exceptions = [f"./{rest}" for rest in dict.fromkeys(rests) if can_be_exception(rest) and not rest.startswith("../")]
+    for rest in patterns_from_top(pattern, top):
+        if rest in rests or (is_readable and rest.startswith("../")):
+            continue
+        pairs = {"path": rule_path(f"/{rest}"), "sandbox": "yes"}
+        if is_readable:
+            pairs["tool"] = "Edit"
+        if exceptions:
+            pairs["except"] = "|".join(exceptions)
+        yield pairs
+
+
+def closes_reading(rule: Mapping[str, Any]) -> bool:
+    """Check whether a compiled rule keeps commands from reading files. With ``tool=Read`` alone it binds only calls."""
+    if rule["action"] != "deny" or "path" not in rule or rule.keys() & {"words", "command", "url"}:
+        return False
+    tool = rule.get("tool", "*").lower()
+    return tool == "*" or (tool == "read" and "sandbox" in rule)
+
+
+def closes_writing(rule: Mapping[str, Any]) -> bool:
+    """Check whether a compiled rule makes files read-only for commands."""
+    return "sandbox" in rule and "path" in rule and rule.get("tool", "").lower() == "edit"
 
 
 def agent_lines(context: TaskContext, agent: str, origin: Origin) -> list[str]:
@@ -66,10 +135,11 @@ def agent_lines(context: TaskContext, agent: str, origin: Origin) -> list[str]:
     """
     if agent not in TASK_AGENTS:
         return []
-    denials = []
+    lines = []
     for folder in login_folders(context, agent):
-        denials += read_denials(agent, replace(origin, folder=os.path.realpath(folder)))
-    return portable_lines(denial_lines(task_part(agent).config().as_rules(denials)), origin)
+        denials, closed = read_denials(agent, replace(origin, folder=os.path.realpath(folder)))
+        lines += [*portable_lines(denial_lines(task_part(agent).config().as_rules(denials)), origin), *closed]
+    return list(dict.fromkeys(lines))
 
 
 def agent_gate(context: TaskContext, agent: str, folder: str) -> dict[str, Any]:
@@ -93,6 +163,13 @@ def denial_of(compiled: dict[str, Any], agent: str, folder: str, tool: str, tool
     )
     is_denied = decision["verdict"] == "deny" and decision["source"] != "danger"
     return decision["because"][0]["text"] if is_denied else ""
+
+
+def path_denial(compiled: dict[str, Any], agent: str, top: str, tool: str, path: str) -> str:
+    """Return the one of some rules that denies a path of a tree; empty if none does. The tree's own are not read."""
+    call = Call(top, tool, {"file_path": f"{top}/{path}"}, os.devnull, compiled.get("agents"))
+    decided = Decider(call, compiled, RulesInForce(os.devnull, remember=False), agent, dict).decide_by_lines()
+    return decided["because"][0]["text"] if decided and decided["verdict"] == "deny" else ""
 
 
 def machine_lines(context: TaskContext, origin: Origin, project: str = "", callers: Collection[str] = ()) -> list[str]:

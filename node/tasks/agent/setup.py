@@ -26,6 +26,7 @@ from node.base.system.files import inner_place, opened_folder
 from node.base.system.login_shell import login_shell
 from node.tasks.agent.config import install_config
 from node.tasks.agent.conversations import earlier_task, link_earlier_trees, restore_conversation
+from node.tasks.agent.hidden_paths import load_closed
 from node.tasks.agent.logins import login_folder, login_variables, usual_folder, with_login
 from node.tasks.agent.task_gate import TaskGate, build_task_gate, has_tools
 from node.tasks.executor.credential_proxy import ProxyCredentials, encode_credentials
@@ -457,7 +458,11 @@ def prepare_agent(
         OurFault: The home cannot be written.
     """
     if task.spec.agent is None:
-        return AgentSetup(task.spec.argv)
+        folder = context.folder_of(task.key)
+        closed = load_closed(folder)
+        return AgentSetup(
+            task.spec.argv, binds=closed.binds(folder, (str(inside), str(folder / "tree"))), notes=closed.notes()
+        )
     spec = limit_budget(task.spec.agent, task.caps)
     program, login = program_of(context, spec.agent), login_here(context, spec.agent, spec.login)
     if program is None or login.why_not:

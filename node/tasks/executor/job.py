@@ -54,6 +54,7 @@ class SandboxLaunch:
         moved: Files and folders with another path inside: pairs of the inner and the outer path.
         env: Environment inside.
         egress: Network access through a proxy, or None.
+        without_links: Sources of mounts to which no link may lead.
     """
 
     program: str
@@ -63,6 +64,7 @@ class SandboxLaunch:
     env: Mapping[str, str]
     egress: EgressRoute | None = None
     moved: tuple[tuple[str, str], ...] = ()
+    without_links: tuple[str, ...] = ()
 
 
 @dataclass(frozen=True, slots=True)

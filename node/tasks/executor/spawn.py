@@ -132,6 +132,10 @@ def _spawn_sandboxed(
     fds: dict[int, int],
     first: Sequence[bytes],
 ) -> tuple[int, int, int]:
+    # The mount would show the task whatever file of this machine such a link names.
+    if any(os.path.realpath(path) != path for path in sandbox.without_links):
+        os.write(fds[2], b"hivemesh: a path that the agent may not write has become a link\n")
+        return 0, 0, errno.ELOOP
     opened = [memory_file(b"".join(word + b"\0" for word in sandbox.arguments)), memory_file(sandbox.seccomp)]
     program = os.fsencode(sandbox.program)
     argv = [program, b"--args", b"%d" % _ARGUMENTS_FD, b"--seccomp", b"%d" % _SECCOMP_FD]

@@ -197,7 +197,7 @@ def build_launch(sandbox: Sandbox, spec: SandboxSpec) -> SandboxLaunch:
         env |= proxy_variables(spec.egress.port)
     words += _system(spec.network, dict(sandbox.links), spec.zone_file)
     binds = without_needless_links((*linked_binds(), *spec.binds), (*SYSTEM_FOLDERS, *SYSTEM_FILES))
-    for bind in sorted(binds, key=lambda bind: (bind.target.split("/"), bind.writable)):
+    for bind in sorted(binds, key=lambda bind: (bind.target.split("/"), bind.is_in_tree, bind.writable)):
         kind = ("" if bind.writable else "ro-") + "bind" + ("-try" if bind.optional else "")
         if bind.is_device:
             kind = "dev-bind-try"
@@ -210,9 +210,9 @@ def build_launch(sandbox: Sandbox, spec: SandboxSpec) -> SandboxLaunch:
     moved = tuple(
         sorted(((bind.target, bind.source) for bind in spec.binds if bind.target != bind.source), reverse=True)
     )
-    return SandboxLaunch(
-        sandbox.program, tuple(map(os.fsencode, words)), sandbox.seccomp, roots_of(spec.binds), env, egress, moved
-    )
+    in_tree = tuple({bind.source: None for bind in spec.binds if bind.is_in_tree})
+    arguments = tuple(map(os.fsencode, words))
+    return SandboxLaunch(sandbox.program, arguments, sandbox.seccomp, roots_of(spec.binds), env, egress, moved, in_tree)
 
 
 _NAMESPACES = (

@@ -50,6 +50,9 @@ class Bind:
         optional: Skip it if it does not exist; otherwise the task does not start.
         link: The source is a symbolic link with this content, which is made again instead of followed.
         is_device: The task can use the devices at or below the source.
+        is_cover: It hides its target behind an empty source.
+        is_in_tree: A setup or an earlier start can have put a link on the way to the source; then the task does not
+            start. It lies on top of other mounts at its target.
     """
 
     source: str
@@ -58,6 +61,8 @@ class Bind:
     optional: bool = False
     link: str = ""
     is_device: bool = False
+    is_cover: bool = False
+    is_in_tree: bool = False
 
     @property
     def target(self) -> str:

@@ -14,6 +14,7 @@ import sys
 import tempfile
 from collections.abc import Iterator, Sequence
 from contextlib import ExitStack
+from dataclasses import replace
 from pathlib import Path
 
 import trio
@@ -151,6 +152,7 @@ def build_launch(sandbox: Sandbox, spec: SandboxSpec) -> SandboxLaunch:
     # TMPDIR names the task's own folder, and /tmp and its like stay closed.
     shared = {bind.inside for bind in task_binds("") if bind.inside}
     binds = [bind for bind in spec.binds if bind.inside not in shared and not bind.link]
+    binds = [replace(bind, source=bind.target) if bind.is_cover or bind.is_in_tree else bind for bind in binds]
     if any(bind.target != bind.source for bind in binds):
         raise Refused(
             "the sandbox of macOS runs commands and delegated agents, and no terminal, setup, planner or reviewer; "
@@ -200,13 +202,15 @@ def _bind_rules(binds: Sequence[Bind]) -> Iterator[tuple[str, list[str]]]:
     )
     for path in written.values():
         yield path, [f"(allow {_READ} file-write* (subpath {{}}))", *sockets, "(deny file-write-unlink (literal {}))"]
-    for source in (bind.source for bind in binds if not bind.writable):
+    for bind in (bind for bind in binds if not bind.writable):
+        source = bind.source
         top = next((folder for folder in written if is_below(source, folder)), None)
         if top is None:
             yield os.path.realpath(source), [f"(allow {_READ} (subpath {{}}))"]
             continue
         path = written[top] + source.removeprefix(top)
-        yield path, ["(deny file-write* (subpath {}))"]
+        denied = "file-read-data file-write*" if bind.is_cover else "file-write*"
+        yield path, [f"(deny {denied} (subpath {{}}))"]
         # Renamed with a folder above it, the file would leave its rule behind.
         while is_below(path := os.path.dirname(path), written[top]) and path != written[top]:
             yield path, ["(deny file-write-unlink (literal {}))"]

@@ -14,7 +14,7 @@ import trio
 from mesh.base.codec import encode
 from mesh.base.errors import OurFault, Refused
 from mesh.base.printable import escaped_exactly, one_line
-from node.base.agents.catalog import JOB_AGENTS, task_part
+from node.base.agents.catalog import JOB_AGENTS, TASK_AGENTS, task_part
 from node.base.agents.config import Collector, Origin, Unusable
 from node.base.git.command import Git, GitFailed, split_paths
 from node.base.git.repository import Repository, find_repository
@@ -30,18 +30,24 @@ from node.base.messages.agent_config import (
 )
 from node.base.messages.extra_files import some_paths
 from node.base.messages.tasks import is_from_plain_folder
+from node.base.operations.caller import CallingAgent
 from node.hooks.gate.patterns import TREE
 from node.tasks.agent.config import CONFIG, load_config
 from node.tasks.agent.config_files import ProjectFiles
 from node.tasks.agent.denials import (
     agent_lines,
     bounded,
+    closes_reading,
+    closes_writing,
+    compile_carried,
     denial_lines,
     load_inheritance,
     machine_lines,
+    origin_at,
     portable_lines,
     read_denials,
     received_lines,
+    sandbox_lines,
     with_tree_mark,
 )
 from node.tasks.agent.logins import login_folder
@@ -87,8 +93,9 @@ async def with_agent_config(
     repository: Repository | None,
     commit: str = "",
     attached: Sequence[ConfigFile] = (),
+    caller: CallingAgent | None = None,
 ) -> tuple[Task, tuple[str, ...]]:
-    """Store the configuration for a new task, if it has an agent with a home of its own.
+    """Store the configuration for a new task, if it has an agent with a home of its own, or is an agent's command.
 
     Args:
         context: Shared dependencies of the task code.
@@ -96,6 +103,7 @@ async def with_agent_config(
         repository: Its work tree, or None.
         commit: Commit from which the project's files come; empty for the work tree.
         attached: Files from outside the tree.
+        caller: The agent that asks for it.
 
     Returns:
         The task that announces it, and at most one note for the user.
@@ -105,10 +113,36 @@ async def with_agent_config(
         OurFault: The disk cannot be written.
     """
     spec = task.spec
-    if not agent_of(spec) or (spec.terminal is not None and spec.tree is None):
+    if not agent_of(spec):
+        return await _with_closed_paths(context, task, caller), ()
+    if spec.terminal is not None and spec.tree is None:
         return task, ()
     config, line = await collect_config(context, agent_of(spec), _source_of(context, task, repository, commit))
     return await _store(context, task, replace(config, attached=tuple(attached))), (line,) if line else ()
+
+
+async def _with_closed_paths(
+    context: TaskContext, task: Task, caller: CallingAgent | None, earlier: Sequence[str] = ()
+) -> Task:
+    """Store the lines that close files of the tree for an agent's command, if there are any."""
+    lines = list(earlier)
+    if task.agent_depth and task.spec.tree is not None and task.spec.step is None:
+        lines += await trio.to_thread.run_sync(_lines_of_caller, context, task, caller)
+    closing = [rule["text"] for rule in compile_carried(lines) if closes_reading(rule) or closes_writing(rule)]
+    return await _store(context, task, AgentConfig(rules=tuple(closing))) if closing else task
+
+
+def _lines_of_caller(context: TaskContext, task: Task, caller: CallingAgent | None) -> list[str]:
+    top = os.path.realpath(os.fsdecode(task.origin))
+    # The paths of its sandbox begin where its session began, wherever it runs the command.
+    start = os.path.realpath(caller.start or caller.folder or top) if caller else top
+    origin = origin_at(context, start)
+    if origin.top != top:
+        origin = origin_at(context, top)
+    agents = [caller.name] if caller and caller.name in TASK_AGENTS else list(TASK_AGENTS)
+    lines = [*machine_lines(context, origin, task.spec.project, agents), *_inherited_lines(context, task)]
+    lines += received_lines(context, origin.top, *([caller.session] if caller and caller.session else []))
+    return lines + [line for agent in agents for line in agent_lines(context, agent, origin)]
 
 
 async def with_earlier_config(context: TaskContext, task: Task, before: Task, *, is_retry: bool = False) -> Task:
@@ -117,7 +151,8 @@ async def with_earlier_config(context: TaskContext, task: Task, before: Task, *,
     A retry, a task of a commit and one on another person's machine keep what they had, and get new denials too.
     """
     if not agent_of(task.spec):
-        return task
+        earlier_lines = load_config(context, before).rules if before.spec.agent_config else ()
+        return await _with_closed_paths(context, task, None, earlier_lines)
     repository, top = None, Path(os.fsdecode(task.origin))
     if task.origin and await trio.Path(top).is_dir():
         repository = await find_repository(context.own_git_of(task), top)
@@ -210,11 +245,13 @@ def _collect(
 ) -> tuple[AgentConfig, str]:
     kind, by_agent = task_part(agent).config(), source.by_agent
     found = Collector(ProjectFiles(origin.top, listed, follows_own_links=not by_agent), origin)
-    deny = tuple(read_denials(agent, origin))  # Those of the work tree hold for every commit.
+    denials, rules = read_denials(agent, origin)  # Those of the work tree hold for every commit.
+    deny = tuple(denials)
     if blobs is not None:
         found.files = ProjectFiles(origin.top, listed, blobs.entries, blobs.read, follows_own_links=not by_agent)
         deny = _joined(kind.denials(found), deny)
-    rules = machine_lines(context, origin, source.project, JOB_AGENTS if by_agent else ())
+        rules += sandbox_lines(agent, found)
+    rules += machine_lines(context, origin, source.project, JOB_AGENTS if by_agent else ())
     rules += received_lines(context, origin.top)
     # The agent itself would compare the paths in a command as text.
     with_paths = [one for one in kind.as_rules(deny) if TREE in with_tree_mark(one.get("command", ""), origin)]

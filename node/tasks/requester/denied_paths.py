@@ -10,7 +10,16 @@ from node.base.agents.catalog import JOB_AGENTS, TASK_AGENTS
 from node.base.config.gate_rules import parse_rule_untrusted
 from node.base.git.repository import Repository
 from node.hooks.gate.compiled import compile_rules
-from node.tasks.agent.denials import agent_lines, compile_carried, denial_of, machine_lines, origin_at, received_lines
+from node.tasks.agent.denials import (
+    agent_lines,
+    closes_reading,
+    compile_carried,
+    denial_of,
+    machine_lines,
+    origin_at,
+    path_denial,
+    received_lines,
+)
 from node.tasks.requester.request import RunRequest
 from node.tasks.requester.whole_folder import FOLDER_FILES_MAX
 from node.tasks.state.context import TaskContext
@@ -76,23 +85,23 @@ def _denial_finder(top: str, rules: tuple[str, ...], settings: tuple[str, ...]) 
     reading = [
         rule for rule in compile_carried((*rules, *settings)) if rule["action"] == "deny" and "words" not in rule
     ]
-    closing = [rule for rule in reading if "path" in rule and "tool" not in rule]
-    empty = compile_rules(())
+    closing = {**compile_rules(()), "rules": list(filter(closes_reading, reading))}
+    compiled = {**closing, "rules": reading}
 
     @lru_cache(FOLDER_FILES_MAX)
     def find(path: str) -> Denial | None:
-        for group, binds_commands in ((closing, True), (reading, False)):
-            if group and (
-                line := denial_of({**empty, "rules": group}, "", top, "Read", {"file_path": f"{top}/{path}"})
-            ):
-                return Denial(line if line in rules else _as_setting(line), binds_commands)
-        return None
+        line = denial_of(compiled, "", top, "Read", {"file_path": f"{top}/{path}"}) if reading else ""
+        if not line:
+            return None
+        closing_line = path_denial(closing, "", top, "Read", path)
+        line = closing_line or line
+        return Denial(_as_setting(line) if line in settings else line, binds_commands=bool(closing_line))
 
     return find
 
 
 def _as_setting(line: str) -> str:
     pairs = parse_rule_untrusted(line).pairs
-    if "tool" not in pairs:
+    if "sandbox" in pairs:
         return f"{pairs['path']} in the agent's sandbox"
     return f"{pairs['tool']}({pairs['path']})" if "path" in pairs else pairs["tool"]

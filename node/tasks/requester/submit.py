@@ -336,7 +336,9 @@ class TaskSubmitter:
         async with limited_task(context, task, request.calling_agent) as limited:
             commit = snapshot.commit if snapshot and request.ref else ""
             repository = snapshot.repository if snapshot else None
-            task, left_out = await with_agent_config(context, limited, repository, commit, draft.attached)
+            task, left_out = await with_agent_config(
+                context, limited, repository, commit, draft.attached, request.calling_agent
+            )
             task = self._offered_at_once(task)
             await context.store.put(task)
         if request.agent is not None and not (snapshot or request.artifacts or draft.attached):

@@ -22,6 +22,7 @@ from node.base.system.open_at import inode_of
 from node.base.system.processes import send_signal
 from node.base.system.remove import remove_folder, remove_parts
 from node.hooks.mcp.tools import COMMAND_S, COMMANDS_MAX, SETUP_S
+from node.tasks.agent.hidden_paths import load_closed, store_closed
 from node.tasks.executor.job import JobSpec
 from node.tasks.launcher.bwrap import NETWORK_OFF
 from node.tasks.launcher.executor_handle import (
@@ -107,6 +108,7 @@ class SecondSandbox:
         if not await copy_folder(self._source / "repo", folder / "repo"):
             raise OSError("its repository was not copied")
         await check_out(context.isolated_git, folder, str(task.spec.tree))
+        store_closed(folder, load_closed(self._source))
         setup = await restore_setup(context, task)
         offline = build_job_spec(context, replace(task, caps=replace(task.caps, network=NETWORK_OFF)))
         if setup is None or not setup.has_step:

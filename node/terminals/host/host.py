@@ -30,6 +30,7 @@ from node.base.system.processes import start_time
 from node.base.system.remove import remove_folder, remove_parts
 from node.sessions.transcripts.given_prompts import mark_given
 from node.sessions.transcripts.workspace import read_place
+from node.tasks.agent.denials import HANDED_OVER
 from node.tasks.agent.denied_files import record_denied_files
 from node.tasks.agent.setup import renew_login_of
 from node.tasks.executor.main import MARK
@@ -565,7 +566,8 @@ class TerminalHost:
         await self.server.remove(task.text_id)
         await self.terminals.forget(task.text_id)
         await self.queue.runner.clean_up(task.key)
-        await remove_parts(self.terminals.context.folder_of(task.key), [HOOKS_FOLDER, COLLECT_FOLDER], task.inode)
+        parts = [HOOKS_FOLDER, COLLECT_FOLDER, HANDED_OVER]
+        await remove_parts(self.terminals.context.folder_of(task.key), parts, task.inode)
 
 
 def _next_attempt(task: Task, session: str, now_ms: int) -> Task:

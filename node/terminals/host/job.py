@@ -22,6 +22,7 @@ from node.hooks.gate.carried import store_carried
 from node.hooks.plugins.receipts import installed_agents, read_receipts
 from node.tasks.agent.config import config_of
 from node.tasks.agent.denials import compile_carried, store_inheritance
+from node.tasks.agent.hidden_paths import load_closed
 from node.tasks.agent.logins import login_folder, login_variables
 from node.tasks.agent.setup import AgentSetup, find_executable, lack_of, program_name
 from node.tasks.executor.job import JobSpec
@@ -180,7 +181,10 @@ class TerminalJobs:
         shell = login_shell(context.environment)
         if not any(is_below(os.path.realpath(shell), folder) for folder in SYSTEM_FOLDERS):
             shell = "/bin/bash" if os.path.exists("/bin/bash") else "/bin/sh"
-        found = AgentSetup((os.fsencode(shell),))
+        folder = context.folder_of(task.key)
+        found = AgentSetup(
+            (os.fsencode(shell),), binds=load_closed(folder).binds(folder, (str(tree), str(folder / "tree")))
+        )
         if task.spec.terminal.agent != SHELL:
             found = prepare_sandboxed_agent(context, task, self.session_to_resume(task), cwd, tree, home, memory)
         found = replace(

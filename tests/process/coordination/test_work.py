@@ -248,6 +248,22 @@ def test_the_agents_own_denials_hold_for_a_command_elsewhere(fleet: Fleet, sessi
     assert "git gc" in codex.tool("run", command="git gc --prune")["error"]
 
 
+def test_a_script_elsewhere_meets_the_files_that_the_agents_sandbox_closes(session: Session):
+    settings = {"permissions": {"deny": ["Read(./lock)"]}}
+    files = {"build.sh": "exec 2>/dev/null; cat lock rows draft; echo >>a.txt || echo read-only", "lock": "lock\n"}
+    for name, content in {**files, "rows": "rows\n", "draft": "draft\n"}.items():
+        (session.folder / name).write_text(content)
+    git(session.node, session.folder, "add", "--", ".", ":!draft")
+    git(session.node, session.folder, "commit", "-qm", "files")
+    (session.folder / ".claude").mkdir()
+    sandbox = {"enabled": True, "filesystem": {"denyRead": ["rows", "draft"], "denyWrite": ["a.txt"]}}
+    # The second run in the kept workspace must have the files again.
+    for closing, words in (({"sandbox": sandbox}, {"read-only"}), ({}, {"lock", "rows", "draft"})):
+        (session.folder / ".claude/settings.json").write_text(json.dumps(settings | closing))
+        output = session.tool("run", command="sh build.sh", on="mini")["output"]
+        assert set(output.splitlines()) & {"lock", "rows", "draft", "read-only"} == words, output
+
+
 def test_a_yes_starts_one_call_of_codex_and_a_rules_question_is_not_repeated(fleet: Fleet):
     laptop = fleet.nodes[0]
     [codex] = fleet.codex(laptop, repository(laptop, "asking"))

@@ -17,7 +17,7 @@ from mesh.base.clock import parse_rfc3339_ms, rfc3339
 from tests.fakes.agents import PLACES, needs, open_agents
 from tests.fakes.models import Models, models
 from tests.process.nodes import START_S, Node, open_network, repository, until
-from tests.process.terminals import ask
+from tests.process.terminals import ask, open_terminal_network
 
 pytestmark = needs("claude", "codex")
 
@@ -295,3 +295,40 @@ def test_the_item_drops_a_used_up_agent_and_at_the_reset_only_codex_is_told_to_g
         codex.wait_said("not now")
         assert agents.models.heard("The quota has been reset")
         until("the offer is gone", lambda: not ask(mini, "inbox"))
+
+
+@needs("tmux")
+def test_codex_takes_over_with_the_denials_of_claude(tmp_path: Path):
+    with open_terminal_network(tmp_path) as network, open_agents(mini := network.node("mini")) as agents:
+        del agents.environ["ANTHROPIC_API_KEY"]
+        login = {"accessToken": "sk-ant-oat01-own", "expiresAt": 4 << 40, "scopes": ["user:inference"]}
+        login["subscriptionType"] = "max"
+        (mini.user / ".claude/.credentials.json").write_text(json.dumps({"claudeAiOauth": login}))
+        mini.environ |= agents.environ | {"OPENAI_API_KEY": "key-of-mini"}
+        mini.up("--runs", "mine")
+        mini.run("init", "--yes")
+        agents.trust_hooks()
+        shop = repository(mini)
+        (shop / ".claude").mkdir()
+        (shop / ".claude/settings.json").write_text(json.dumps({"permissions": {"deny": ["Bash(sh ship.sh)"]}}))
+        for name in ("ship", "test"):
+            (shop / f"{name}.sh").write_text(f"echo has-run-{name}")
+        agents._trust_folder("codex", shop)
+        claude = agents.terminal("claude", shop)
+        agents.models.quota = {"5h": (100, int(time.time()) + 3600)}
+        claude.prompt("Finish the work.")
+        [item] = claude.until(
+            "Codex is offered", lambda: [item for item in ask(mini, "inbox") if "codex on mini" in item["options"]]
+        )
+        agents.models.quota = {}
+        agents.models.scripts["whose quota is used up."] = "DO sh ship.sh\nDO sh test.sh"
+        mini.run("inbox", "answer", item["id"], "codex on mini")
+        until("Codex has run the tests", lambda: agents.models.heard("has-run-test"), 2 * START_S)
+        assert not agents.models.heard("has-run-ship")
+        assert mini.ask("rule", "test", "Bash", "sh ship.sh", cwd=shop)["verdict"] == "deny"
+        [terminal] = mini.ask("terminal", "list")
+        ask(mini, "terminal.rm", terminal=terminal["terminal"])
+        until(
+            "the denials have ended",
+            lambda: mini.ask("rule", "test", "Bash", "sh ship.sh", cwd=shop)["verdict"] != "deny",
+        )

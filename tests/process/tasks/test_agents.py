@@ -145,9 +145,9 @@ def test_no_command_reads_a_denied_file_and_git_works_all_the_same(scene: Scene,
     allowed = ("--allow", "Bash") if agent == "claude" else ()
     done = scene.laptop.run("delegate", "mini", "--agent", agent, *allowed, *options, steps, cwd=shop)
     read = {path for path in files if scene.models.heard(f"canary {name} in {path}")}
-    assert read == {"open.txt", "sample.pem"} | ({"a.pem"} if agent == "codex" else set())
+    assert read == {"open.txt", "sample.pem", "a.pem"}, "a Read denial binds no program"
     assert scene.models.heard(f"committed-42-{name}")
-    assert "denied to the agent, and so to its commands too: " in done.err
+    assert "hidden from the agent's commands, though not in git's objects: " in done.err
     task = scene.laptop.ask("task", "list")[0]["task"]
     assert re.findall(r"(?m)^diff --git a/(\S+)", scene.laptop.run("diff", task, cwd=shop).out) == ["a.txt"]
 

@@ -21,6 +21,8 @@ from node.base.agents.claude.markdown import (
     split_front_matter,
 )
 from node.base.agents.claude.permissions import escaped, portable_rules
+from node.base.agents.claude.sandbox import is_sandboxed
+from node.base.agents.claude.sources import Layer, read_layers
 from node.base.agents.config import Collector, folders_down_to, is_within, table, texts, typed
 from node.base.messages.agent_config import AgentConfig, ConfigFile
 
@@ -32,7 +34,7 @@ _FALLBACKS = ("AGENTS.md", ".claude/AGENTS.md")
 _HANDLED = (
     *PLAIN_SETTINGS,
     *("permissions", "hooks", "disableAllHooks", "model", "effortLevel", "env", "enabledPlugins", "claudeMdExcludes"),
-    *("enableAllProjectMcpServers", "enabledMcpjsonServers", "disabledMcpjsonServers"),
+    *("enableAllProjectMcpServers", "enabledMcpjsonServers", "disabledMcpjsonServers", "sandbox"),
     # These concern the screen, the login or the installation.
     *("$schema", "statusLine", "theme", "tui", "editorMode", "prefersReducedMotion", "promptSuggestionEnabled"),
     *("spinnerTipsEnabled", "feedbackSurveyState", "cleanupPeriodDays", "autoUpdatesChannel", "apiKeyHelper"),
@@ -46,27 +48,7 @@ _INDEX_NOTE = (
 )
 
 
-@dataclass(frozen=True, slots=True)
-class _Layer:
-    """One file of settings; ``base`` is the folder at which its rooted patterns begin."""
-
-    values: dict[str, Any]
-    base: str
-    is_project: bool = False
-
-
-def _layers(found: Collector) -> list[_Layer]:
-    """Read the files of settings; a later one wins."""
-    origin = found.origin
-    layers = [_Layer(found.settings(f"{origin.folder}/settings.json"), origin.folder)]
-    for level in origin.levels:
-        layers.append(_Layer(found.settings(f"{level}/.claude/settings.json"), level, is_project=True))
-    for level in filter(None, (origin.main_top, *origin.levels)):
-        layers.append(_Layer(found.settings(f"{level}/.claude/settings.local.json"), origin.start, is_project=True))
-    return layers + [_Layer(found.settings(f"{one}/managed-settings.json"), origin.start) for one in MANAGED_FOLDERS]
-
-
-def _rules(found: Collector, layers: list[_Layer], kind: str) -> list[str]:
+def _rules(found: Collector, layers: list[Layer], kind: str) -> list[str]:
     rules = []
     # The project's come first, since an exception in them would cancel an earlier rule.
     for layer in sorted(layers, key=lambda layer: not layer.is_project):
@@ -75,18 +57,18 @@ def _rules(found: Collector, layers: list[_Layer], kind: str) -> list[str]:
 
 
 def denials(found: Collector) -> list[str]:
-    """List the ``deny`` permissions of the project and the person."""
-    return _rules(found, _layers(found), "deny")
+    """List the ``deny`` permissions of the project, the person and the organization."""
+    return _rules(found, read_layers(found), "deny")
 
 
 def is_offline(found: Collector) -> bool:
     """Tell whether commands run in Claude Code's sandbox, which asks for each new host."""
-    return _merged(_layers(found), "sandbox").get("enabled") is True
+    return is_sandboxed(read_layers(found))
 
 
 def collect(found: Collector) -> AgentConfig:
     """Gather everything but the denials."""
-    origin, layers = found.origin, _layers(found)
+    origin, layers = found.origin, read_layers(found)
     merged = {key: value for layer in layers for key, value in layer.values.items()}
     state = found.settings(f"{origin.environment.get('CLAUDE_CONFIG_DIR') or origin.home}/.claude.json")
     project = table(table(state.get("projects")).get(origin.main_top or origin.top))
@@ -106,6 +88,8 @@ def collect(found: Collector) -> AgentConfig:
     )
     found.leave_plugins(name for name, is_on in _merged(layers, "enabledPlugins").items() if is_on)
     found.leave_settings(merged, _HANDLED)
+    if is_sandboxed(layers) and _merged(layers, "sandbox").get("network"):
+        found.leave_out("the sandbox's limits on the network")
     permissions = _merged(layers, "permissions")
     found.leave_settings(permissions, ("allow", "ask", "deny", "defaultMode", "disableAutoMode"))
     # A task's agent may edit its copy, and runs commands without prompts only with --auto.
@@ -120,7 +104,7 @@ def collect(found: Collector) -> AgentConfig:
     return found.finish(settings, model, merged.get("effortLevel"), has_own_server=not is_makers)
 
 
-def _merged(layers: list[_Layer], key: str) -> dict[str, Any]:
+def _merged(layers: list[Layer], key: str) -> dict[str, Any]:
     return {name: value for layer in layers for name, value in table(layer.values.get(key)).items()}
 
 

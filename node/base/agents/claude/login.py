@@ -5,10 +5,10 @@ from __future__ import annotations
 import json
 import re
 from collections.abc import Mapping
-from glob import glob
+from pathlib import Path
 from typing import Any
 
-from node.base.agents.claude.managed import MANAGED_FOLDERS
+from node.base.agents.claude.managed import managed_files
 from node.base.agents.claude.provider import CLOUDS
 from node.base.agents.credentials import (
     KEY_HELPER,
@@ -99,9 +99,9 @@ def claude_settings(folder: str) -> tuple[Mapping[str, str], bool]:
     """Read the variables in the user's and the managed settings of Claude Code, and whether a program supplies the API
     key (``apiKeyHelper``); raises UnusableSettings.
     """
-    paths = [f"{folder}/settings.json"]
-    for managed in MANAGED_FOLDERS:
-        paths += [f"{managed}/managed-settings.json", *sorted(glob(f"{managed}/managed-settings.d/*.json"))]
+    # The server's copy needs a login first, and a property list is no JSON.
+    files = [str(path) for path in managed_files(folder) if path.suffix == ".json" and path.parent != Path(folder)]
+    paths = [f"{folder}/settings.json", *files]
     variables: dict[str, str] = {}
     has_helper = False
     for path in paths:

@@ -1,4 +1,4 @@
-"""Claude Code's managed settings, by which an organization can switch HiveMesh's plugin off."""
+"""Claude Code's managed settings: their files, and the switches by which an organization ends HiveMesh's plugin."""
 
 from __future__ import annotations
 
@@ -11,15 +11,20 @@ MANAGED_FOLDERS = ("/etc/claude-code", "/Library/Application Support/ClaudeCode"
 PLUGIN_ID = "hivemesh@skills-dir"
 
 
+def managed_files(folder: str | Path) -> list[Path]:
+    """List the files of the machine, of macOS's device management, and the server's copy in a login's folder."""
+    paths = []
+    for managed in map(Path, MANAGED_FOLDERS):
+        paths += [managed / "managed-settings.json", *sorted(managed.glob("managed-settings.d/[!.]*.json"))]
+    return [*paths, *managed_preferences("com.anthropic.claudecode"), Path(folder, "remote-settings.json")]
+
+
 def check_managed(folder: Path) -> Problem | None:
     """Find a managed setting that keeps the plugin's hooks from running.
 
     Which source wins is itself a setting, so a switch in any of them counts.
     """
-    paths = [folder / "remote-settings.json", *managed_preferences("com.anthropic.claudecode")]
-    for managed in map(Path, MANAGED_FOLDERS):
-        paths += [managed / "managed-settings.json", *sorted(managed.glob("managed-settings.d/[!.]*.json"))]
-    for path in paths:
+    for path in managed_files(folder):
         settings = read_plist(path) if path.suffix == ".plist" else read_settings(path)
         if key := _switch_in(settings):
             return Problem(f"{key} in {path} switches the plugin off", "ask your administrator to change that")

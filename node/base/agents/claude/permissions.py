@@ -48,13 +48,6 @@ def _from_top(folder: str, origin: Origin) -> str:
     return escaped(folder.removeprefix(origin.top))
 
 
-def unreadable_paths(rules: Sequence[str]) -> list[str]:
-    """List the patterns of those portable denials that forbid reading, with their exceptions."""
-    patterns = [match[2] for match in map(_PATH_RULE.fullmatch, rules) if match and match[1] == "Read"]
-    # An exception holds only against the relative patterns before it.
-    return [re.sub(r"^(!?)\./", r"\1", one) for one in sorted(patterns, key=lambda one: one.startswith("/"))]
-
-
 def placed_rules(rules: Iterable[str], trees: Sequence[str]) -> list[str]:
     """Convert portable rules into those for a tree with some paths."""
     found = []

@@ -78,7 +78,7 @@ class _Task(JobPart):
         return read_line
 
     def config(self) -> ConfigFormat:
-        from node.base.agents.claude import collect, install, permissions
+        from node.base.agents.claude import collect, install, sandbox
         from node.base.agents.config import ConfigFormat
         from node.base.agents.denials import as_rules
 
@@ -87,7 +87,7 @@ class _Task(JobPart):
             collect.collect,
             install.install,
             as_rules,
-            unreadable_paths=permissions.unreadable_paths,
+            closed_paths=sandbox.closed_paths,
             is_offline=collect.is_offline,
         )
 

@@ -3,13 +3,17 @@
 from __future__ import annotations
 
 import posixpath
+from functools import reduce
 from typing import Any
 
 from mesh.base.text import decode
 from node.base.agents.codex.install import INSTRUCTIONS, PLAIN_SETTINGS, ROLE_KEYS, SKILL_ROOTS, SYSTEM_PROMPT
-from node.base.agents.codex.profiles import denied_paths
+from node.base.agents.codex.managed import SYSTEM_FOLDER
 from node.base.agents.codex.rules import ALLOW, FORBIDDEN, PROMPT, read_rules
+from node.base.agents.codex.sources import read_sources, settings_folders
 from node.base.agents.config import SKILL_FILE, Collector, is_within, listed, table, texts, typed
+from node.base.agents.credentials import merged_settings
+from node.base.agents.parts.plugin import at
 from node.base.messages.agent_config import AgentConfig, ConfigFile
 
 _NAMES = ("AGENTS.override.md", "AGENTS.md")
@@ -35,41 +39,42 @@ _HANDLED = (
 )
 
 
-def _folders(found: Collector) -> list[str]:
-    """List the folders with settings: the person's, and then the project's. A later one wins."""
-    return [found.origin.folder, *(f"{level}/.codex" for level in found.origin.levels)]
-
-
 def _rules(found: Collector, decision: str) -> list[str]:
     lines = []
-    for folder in ("/etc/codex", *_folders(found)):
+    for folder in (SYSTEM_FOLDER, *settings_folders(found)):
         for path in (f"{folder}/rules/{name}" for name in found.names_in(f"{folder}/rules") if name.endswith(".rules")):
             rules, is_complete = read_rules(decode(found.read(path) or b""))
             lines += rules[decision]
             if not is_complete:
                 found.leave_out("the computed or invalid rules of", found.shown(path))
+    for requirements in read_sources(found).requirements:
+        for rule in map(table, listed(at(requirements, "rules", "prefix_rules"))):
+            rules, is_complete = read_rules(_as_line(rule))
+            lines += rules[decision]
+            if not is_complete:
+                found.leave_out("the invalid rules of", "Codex's requirements")
     return lines
 
 
-def _layers(found: Collector) -> list[dict[str, Any]]:
-    personal, *project = (found.settings(f"{folder}/config.toml") for folder in _folders(found))
-    return [personal | table(table(personal.get("profiles")).get(str(personal.get("profile")))), *project]
+def _as_line(rule: dict[str, Any]) -> str:
+    """Write a rule of the requirements as a line of a ``.rules`` file."""
+    pattern = [at(word, "token") or at(word, "any_of") for word in listed(rule.get("pattern"))]
+    reason = str(rule.get("justification", ""))
+    return f"prefix_rule(pattern={pattern!r}, decision={str(rule.get('decision'))!r}, justification={reason!r})"
 
 
 def denials(found: Collector) -> list[str]:
-    """List the commands and the files that the project and the person forbid."""
-    layers = _layers(found)
-    # A project that selects another profile does not end the person's denials.
-    paths = dict.fromkeys((*denied_paths(found, layers[:1]), *denied_paths(found, layers)))
-    return [*_rules(found, FORBIDDEN), *paths]
+    """List the commands that the project, the person and the organization forbid."""
+    return _rules(found, FORBIDDEN)
 
 
 def collect(found: Collector) -> AgentConfig:
     """Gather everything but the denials."""
-    folders = _folders(found)
-    layers = _layers(found)
-    personal, *project = layers
-    merged = {key: value for layer in layers for key, value in layer.items()}
+    folders, sources = settings_folders(found), read_sources(found)
+    personal = reduce(merged_settings, (*sources.defaults, sources.personal, *sources.managed))
+    project = sources.project
+    layers = [personal, *project]
+    merged = {key: value for layer in (*layers, *sources.managed) for key, value in layer.items()}
     _add_instructions(found, merged)
     _add_system_prompt(found, dict(zip(folders, layers, strict=True)))
     _add_roles_and_prompts(found, folders)
@@ -92,7 +97,7 @@ def collect(found: Collector) -> AgentConfig:
         found.leave_out("your switches for optional features")
     found.leave_settings(merged, _HANDLED)
     if "default_permissions" in merged:
-        found.leave_out("the permission profile's limits on writing and on the network")
+        found.leave_out("the permission profile's limits on the network")
     has_own_server = personal.get("model_provider", "openai") != "openai" or "openai_base_url" in personal
     model, effort = merged.get("model"), merged.get("model_reasoning_effort")
     return found.finish(settings, model, effort, has_own_server=has_own_server)

@@ -13,7 +13,6 @@ import tomlkit
 
 from mesh.base.errors import Refused
 from mesh.base.text import decode
-from node.base.agents.codex.profiles import DENIED_PATH
 from node.base.agents.codex.rules import ALLOW, FORBIDDEN, PROMPT, read_rules
 from node.base.agents.config import (
     SKILL_FILE,
@@ -44,6 +43,8 @@ ROLE_KEYS = {
 }
 """The same for the file of a subagent, which could hold any setting."""
 _SETTINGS_FILE, _RULES_FILE, _ROLES = ".codex/config.toml", ".codex/rules/home.rules", ".codex/agents"
+_STORED_PATH = "path "
+"""Start of a denied path in the stored task of an earlier release, whose rules have it too."""
 _PASSIVE = re.compile(r"(\.agents/skills|\.codex/(skills|prompts))(/[^./][^/]*)+")
 
 
@@ -59,7 +60,7 @@ def install(config: AgentConfig, target: Target) -> Installation:
     }
     if any(one.name == SYSTEM_PROMPT for one in files):
         settings["model_instructions_file"] = f"{target.home}/{SYSTEM_PROMPT}"
-    rules = read_rules("\n".join(one for one in config.deny if not one.startswith(DENIED_PATH)))[0][FORBIDDEN]
+    rules = read_rules("\n".join(one for one in config.deny if not one.startswith(_STORED_PATH)))[0][FORBIDDEN]
     for decision in (ALLOW, PROMPT) if target.is_auto else (PROMPT,):
         rules += read_rules("\n".join(texts(received.get(decision))))[0][decision]
     if target.is_auto:

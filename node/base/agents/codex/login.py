@@ -8,6 +8,7 @@ from collections.abc import Mapping
 from typing import Any
 
 from mesh.base.clock import rfc3339
+from node.base.agents.codex.managed import MANAGED_CONFIG, SYSTEM_CONFIG
 from node.base.agents.credentials import (
     KEYRING,
     RUN_OUT,
@@ -31,7 +32,6 @@ LOGIN_FILE = "auth.json"
 KEYS = (("CODEX_API_KEY", "CODEX_API_KEY"), ("OPENAI_API_KEY", "CODEX_API_KEY"))
 ADDRESS = "OPENAI_BASE_URL"
 SERVER = "https://api.openai.com/v1"
-SYSTEM_FOLDER = "/etc/codex"
 _CHATGPT = "https://chatgpt.com/"
 
 
@@ -103,7 +103,7 @@ def _token_expiry(token: str) -> int | None:
 def _read_config(folder: str) -> dict[str, Any]:
     """Read the system's, the user's and the managed settings, with the profile that they select."""
     config: dict[str, Any] = {}
-    for path in (f"{SYSTEM_FOLDER}/config.toml", f"{folder}/config.toml", f"{SYSTEM_FOLDER}/managed_config.toml"):
+    for path in (SYSTEM_CONFIG, f"{folder}/config.toml", MANAGED_CONFIG):
         try:
             config = merged_settings(config, parse_toml_untrusted(read_settings_file(path).decode()))
         except (ValueError, RecursionError):

@@ -13,6 +13,7 @@ from typing import Any
 from mesh.base.errors import Refused
 from node.base.agents.codex import registration as config
 from node.base.agents.codex.hook import PART as HOOK
+from node.base.agents.codex.managed import MANAGED_CONFIG, REQUIREMENTS, SYSTEM_CONFIG, preference_files
 from node.base.agents.parts.plugin import (
     BLOCK_ON_FAILURE,
     PROMPT_TIMEOUT_S,
@@ -24,7 +25,6 @@ from node.base.agents.parts.plugin import (
     file_stamps,
     first_command,
     json_text,
-    managed_preferences,
     manifest,
     read_file,
 )
@@ -35,8 +35,6 @@ CALL_S = 660
 _SOURCE, _LOADED = "hivemesh/plugin", "plugins/cache/hivemesh/hivemesh/{version}"
 # Codex warns about a longer time for the last two.
 _TIMEOUTS_S = {"PermissionRequest": PROMPT_TIMEOUT_S, "SessionEnd": 3, "Interrupt": 3}
-MANAGED_FOLDER = "/etc/codex"
-_MANAGED_FILES = ("requirements.toml", "managed_config.toml", "config.toml")
 _COUNTED_MAX = 100
 _RESTART = "run `codex app-server daemon restart`, which interrupts Codex's running work"
 _OUTSIDE = "It needs a local socket, so ask to run it outside the sandbox."
@@ -119,8 +117,7 @@ class _Plugin(PluginPart):
         return not self.why_off(folder) and any(map(_is_running, _list_hooks(folder, environ, program)))
 
     def trust_version(self, folder: Path) -> object:
-        managed = [Path(MANAGED_FOLDER, name) for name in _MANAGED_FILES]
-        managed += managed_preferences("com.openai.codex")
+        managed = [REQUIREMENTS, MANAGED_CONFIG, SYSTEM_CONFIG, *preference_files()]
         return config.hook_settings(read_file(folder / self.settings_file) or b""), file_stamps(managed)
 
 

@@ -10,7 +10,6 @@ from collections.abc import Iterable, Sequence
 from itertools import product
 from typing import Any
 
-from node.base.agents.codex import profiles
 from node.base.agents.codex.starlark import run_starlark
 from node.base.agents.denials import Pairs
 
@@ -62,7 +61,7 @@ def as_rules(denials: Sequence[str]) -> list[Pairs]:
             while math.prod(map(len, choices)) > CHOICES_MAX:
                 choices.pop()
             commands += [shlex.join(words) or "*" for words in product(*choices)]
-    return [*({"command": command} for command in commands), *host_rules(denials), *profiles.as_rules(denials)]
+    return [*({"command": command} for command in commands), *host_rules(denials)]
 
 
 class _Policy:

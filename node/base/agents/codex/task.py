@@ -66,7 +66,14 @@ class _Task(JobPart):
         from node.base.agents.codex import collect, install, profiles, rules
         from node.base.agents.config import ConfigFormat
 
-        return ConfigFormat(collect.denials, collect.collect, install.install, rules.as_rules, profiles.as_rules)
+        return ConfigFormat(
+            collect.denials,
+            collect.collect,
+            install.install,
+            rules.as_rules,
+            rules.host_rules,
+            closed_paths=profiles.closed_paths,
+        )
 
     def launch(self, launch: Launch) -> Command:
         return Command(_arguments(launch))

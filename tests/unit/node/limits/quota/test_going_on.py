@@ -2,7 +2,10 @@
 
 from __future__ import annotations
 
+import json
+import os
 from functools import partial
+from pathlib import Path
 from types import SimpleNamespace
 
 import pytest
@@ -14,8 +17,10 @@ from mesh.base.names import NodeId
 from node.base.agents.registry import get_agent
 from node.base.config.run_settings import RunSettings
 from node.base.messages.inbox import IN_SANDBOX
+from node.base.messages.start import TerminalStarted
 from node.base.messages.terminals import TerminalSpec
 from node.base.operations.call import Call
+from node.hooks.gate.carried import read_carried
 from node.limits.checkpoints.checkpoint import Checkpoint
 from node.limits.quota import hand_over
 from node.limits.quota.at_limit import LimitQuestions, _Stopped
@@ -107,9 +112,44 @@ def hand_over_of(desk: Desk, *terminals: SimpleNamespace, by_agent: bool = False
         local=lambda: terminals,
         is_isolated=lambda _: False,
         member=desk.replica.member,
-        context=SimpleNamespace(folder=desk.folder, own_git=None, settings=RunSettings(), directory=desk.replica),
+        folder=lambda _: desk.folder,
+        context=SimpleNamespace(
+            folder=Path(desk.folder),
+            own_git=None,
+            settings=RunSettings(gate_dir=f"{desk.folder}/gate"),
+            directory=desk.replica,
+            shell=SimpleNamespace(home=f"{desk.folder}/user"),
+            environment={"HOME": f"{desk.folder}/user"},
+            entropy=os.urandom,
+        ),
     )
-    return HandOver(desk.node, SimpleNamespace(terminals=own, open=returning()), checkpoints)
+    started = TerminalStarted("a" * 26, "codex")
+    return HandOver(desk.node, SimpleNamespace(terminals=own, open=returning(started)), checkpoints)
+
+
+@pytest.mark.parametrize("is_sandboxed", [False, True])
+async def test_a_successor_starts_under_the_denials_and_in_a_copy_if_they_close_a_file(
+    desk: Desk, tmp_path: Path, is_sandboxed: bool
+) -> None:
+    settings = {"permissions": {"deny": ["Read(./key)"]}, "sandbox": {"enabled": is_sandboxed}}
+    (tmp_path / "shop/.claude").mkdir(parents=True)
+    (tmp_path / "shop/.claude/settings.json").write_text(json.dumps(settings))
+    (tmp_path / "shop/key").touch()
+    service, top, seen = hand_over_of(desk), str(tmp_path / "shop"), []
+
+    def has_denials() -> bool:
+        return bool(read_carried(f"{desk.folder}/gate", [top]))
+
+    async def start(machine: object, args: object, *, isolated: bool, ref: str) -> TerminalStarted:
+        seen.append((has_denials(), isolated))
+        return TerminalStarted("a" * 26, "codex")
+
+    service.starter.open = start
+    desk.node.handlers = {"hold.on": returning()}
+    successor = Successor("codex", desk.replica.me.node, "laptop", "", False)
+    await service.start(SimpleNamespace(body=BODY, cwd=top), successor, isolated=False)
+    assert seen == [(True, is_sandboxed)]
+    assert has_denials() != is_sandboxed, "a copy has taken them along"
 
 
 async def test_a_hand_over_pauses_the_old_session_and_is_isolated_if_it_must_be(desk: Desk) -> None:

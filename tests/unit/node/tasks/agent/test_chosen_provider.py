@@ -106,8 +106,8 @@ def test_settings_may_be_missing_or_empty_but_not_unreadable(own: dict[str, str]
 
 
 def test_managed_settings_choose_the_provider(own: dict[str, str], tmp_path: Path, monkeypatch: pytest.MonkeyPatch):
-    monkeypatch.setattr("node.base.agents.claude.login.MANAGED_FOLDERS", (str(tmp_path / "etc"),))
-    monkeypatch.setattr("node.base.agents.codex.login.SYSTEM_FOLDER", str(tmp_path / "etc"))
+    monkeypatch.setattr("node.base.agents.claude.managed.MANAGED_FOLDERS", (str(tmp_path / "etc"),))
+    monkeypatch.setattr("node.base.agents.codex.login.SYSTEM_CONFIG", str(tmp_path / "etc/config.toml"))
     put(tmp_path / "etc/managed-settings.d/10-corp.json", b'{"env": {"CLAUDE_CODE_USE_BEDROCK": "1"}}')
     put(tmp_path / "etc/config.toml", CORP.encode())
     assert "BEDROCK" in refusal("claude", own)

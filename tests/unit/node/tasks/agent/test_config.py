@@ -165,15 +165,6 @@ def test_what_asks_at_home_needs_no_auto_to_hold_in_a_task(tmp_path: Path, agent
     assert "deploy" in repr(kind.install(config, Target("/home/task", ["/tree/shop"], ".", (), lambda _: ())))
 
 
-def test_a_codex_profile_that_closes_the_home_leaves_the_tree_open_and_no_project_ends_it(tmp_path: Path):
-    profile = 'default_permissions = "a"\n[permissions.a]\nextends = ":workspace"\n[permissions.a.filesystem]\n'
-    files = {
-        ".codex/config.toml": f'{profile}":root" = "deny"\n"~" = "deny"\n"~/shop/key" = "deny"',
-        "shop/.codex/config.toml": 'default_permissions = ":workspace"',
-    }
-    assert _collect(tmp_path, "codex", files)[1] == ["path /key"]
-
-
 def test_secrets_of_personal_and_ignored_files_stay_at_home_and_are_named(tmp_path: Path):
     token = "ghp_" + "private" * 5
     servers = {

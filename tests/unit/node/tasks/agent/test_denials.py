@@ -3,6 +3,8 @@
 from __future__ import annotations
 
 import json
+import plistlib
+from base64 import b64encode
 from pathlib import Path
 from types import SimpleNamespace
 from typing import Any
@@ -162,6 +164,50 @@ def test_a_denial_of_another_agent_becomes_a_rule_or_a_refusal(home: Path, path:
             _of_agent(home, agent)
         return
     assert [_in_copy(home, _of_agent(home, agent), call) for call in (denied, "cat a.md")] == ["deny", "none"]
+
+
+def test_a_codex_profile_that_closes_the_home_leaves_the_tree_open_and_no_project_ends_it(home: Path):
+    profile = 'default_permissions = "a"\n[permissions.a]\nextends = ":workspace"\n[permissions.a.filesystem]\n'
+    write(home / ".codex/config.toml", f'{profile}":root" = "deny"\n"~" = "deny"\n"~/link/shop/key" = "deny"')
+    write(home / "src/shop/.codex/config.toml", 'default_permissions = ":workspace"')
+    lines = _of_agent(home, "codex")
+    assert [_in_copy(home, lines, call) for call in ("cat key", "cat a", "Write a")] == ["deny", "none", "none"]
+
+
+def test_a_host_that_codex_forbids_becomes_a_rule(home: Path):
+    write(home / ".codex/rules/a.rules", 'network_rule("a.test", "https", "forbidden")')
+    lines = _of_agent(home, "codex")
+    assert [_in_copy(home, lines, f"curl https://{host}/") for host in ("a.test", "b.test")] == ["deny", "none"]
+
+
+def test_a_translated_exception_opens_its_file_and_none_in_a_denied_folder(home: Path):
+    denials = ["Read(./.env.*)", "Read(keys)", "Read(/.env.top)", "Read(!.env.sample)", "Read(!.env.top)"]
+    write(home / "src/shop/.claude/settings.json", json.dumps({"permissions": {"deny": denials}}))
+    lines = _of_agent(home, "claude")
+    paths = (".env.sample", ".env.prod", ".env.top", "keys/.env.sample")
+    assert [_in_copy(home, lines, f"Read {path}") for path in paths] == ["none", "deny", "deny", "deny"]
+
+
+def test_what_an_organization_sets_by_its_server_or_on_macos_holds(home: Path, monkeypatch: pytest.MonkeyPatch):
+    def required(program: str) -> str:
+        return f'rules.prefix_rules = [{{pattern = [{{token = "{program}"}}], decision = "forbidden"}}]'
+
+    for module in ("claude", "codex"):
+        monkeypatch.setattr(f"node.base.agents.{module}.managed.managed_preferences", lambda _: [home / "a.plist"])
+    preferences = {
+        "permissions": {"deny": ["Bash(by-device)"]},
+        "requirements_toml_base64": b64encode(required("by-device").encode()).decode(),
+    }
+    (home / "a.plist").write_bytes(plistlib.dumps(preferences))
+    write(home / ".claude/remote-settings.json", '{"permissions": {"deny": ["Bash(by-server)"]}}')
+    bundle = {"requirements_toml": {"enterprise_managed": [{"contents": required("by-server")}]}}
+    write(home / ".codex/cloud-config-bundle-cache.json", json.dumps({"signed_payload": {"bundle": bundle}}))
+    for agent in ("claude", "codex"):
+        lines = _of_agent(home, agent)
+        assert [_in_copy(home, lines, call) for call in ("by-device", "by-server", "ls")] == ["deny", "deny", "none"]
+    (home / "a.plist").write_text("<plist")
+    with pytest.raises(Refused, match=r"a\.plist"):
+        _of_agent(home, "claude")
 
 
 def test_moved_work_keeps_its_rules_and_asks_if_they_are_damaged(home: Path):
