@@ -41,7 +41,14 @@ from node.base.git.restricted import SETTLED_NS, list_restricted
 from node.base.git.state_commit import write_commit
 from node.base.git.tree_check import case_clashes
 from node.base.git.tree_refs import cut_tree_refs, storing_tree_refs
-from node.base.git.untracked import UNTRACKED_LIMIT, FindReceived, UntrackedFile, check_new_untracked
+from node.base.git.untracked import (
+    UNTRACKED_LIMIT,
+    Choice,
+    FindReceived,
+    Uncommitted,
+    UntrackedFile,
+    check_new_untracked,
+)
 from node.base.messages.place import ENVIRONMENTS_MAX, PLACE_PATH_BYTES_MAX
 from node.base.messages.tasks import SETUP_PATH
 from node.base.operations.questions import NO_ANSWERS, Answers
@@ -86,12 +93,12 @@ class Snapshot:
         git_state: Id of its state commit; empty if the changes arrive committed.
         empty_folders: Folders of the work tree that a checkout of the commit lacks.
         broken_links: Links that work in the work tree and not in a checkout.
-        local: Tracked files whose content on disk is sent although git does not record it.
+        private: Its private files, as ``Choice`` names them.
         paths: Those of its files and folders that may be private.
         environments: The untracked virtual environments that were left out.
         ignored: The ignored files, and folders with a final slash; None if a commit was taken.
         declined: The untracked files that were left out on request.
-        denied: Those that were left out because an agent may not read them.
+        withheld: The further files that stay here, or of which the committed version goes.
         indexes_ns: The ctimes of its indexes; the present time for one by which git could miss a write to a file.
         unsure: The files whose content or time may differ from that in another snapshot with the same indexes.
     """
@@ -105,12 +112,12 @@ class Snapshot:
     git_state: str = ""
     empty_folders: tuple[bytes, ...] = ()
     broken_links: tuple[BrokenLink, ...] = ()
-    local: tuple[UntrackedFile, ...] = ()
+    private: tuple[str, ...] = ()
     paths: Collection[bytes] = ()
     environments: tuple[bytes, ...] = ()
     ignored: list[str] | None = None
     declined: tuple[str, ...] = ()
-    denied: tuple[str, ...] = ()
+    withheld: tuple[str, ...] = ()
     indexes_ns: tuple[int, ...] = ()
     unsure: Collection[bytes] = ()
 
@@ -130,8 +137,7 @@ async def take_snapshot(
     with_layout: bool = False,
     is_environment: Callable[[str], bool] | None = None,
     declined: Collection[str] = (),
-    find_denied: Callable[[list[str]], Collection[str]] | None = None,
-    find_copies: Callable[[list[str], list[str]], Awaitable[dict[str, str]]] | None = None,
+    choose: Callable[[Uncommitted], Awaitable[Choice]] | None = None,
     answers: Answers = NO_ANSWERS,
 ) -> Snapshot:
     """Record the work tree (HEAD, changes, and untracked files that are not ignored), or take a given commit.
@@ -141,7 +147,7 @@ async def take_snapshot(
         repository: Repository found by :func:`node.base.git.repository.find_repository`.
         sent: Path of the bare repository to create for the new objects; it borrows the other ones from the user's
             repository.
-        yes: Send untracked files without asking, whatever their number and names.
+        yes: Send untracked files without asking, whatever their number and size.
         ref: Commit to send instead of the work tree; empty sends the work tree.
         earlier: ``sent`` of an earlier snapshot of this repository; large objects in both are stored once.
         history: How much history is sent.
@@ -150,10 +156,9 @@ async def take_snapshot(
         find_received: Names the files that need no yes, because the receiver has their content.
         with_layout: Also find the empty folders and the broken links; a ``ref`` has none.
         is_environment: Tells by its absolute path whether an untracked folder is left out.
-        declined: Untracked files and folders that are left out.
-        find_denied: Selects the untracked files that an agent may not read; they are left out too. It may block.
-        find_copies: Given the untracked and the ignored paths, says what the first have of withheld files.
-        answers: The caller's answers about the others.
+        declined: Untracked files and folders that are left out, and tracked files whose committed version goes.
+        choose: Decides on the other files whose content is in no commit; without it, all go.
+        answers: The caller's answers about many or large files.
 
     Returns:
         The snapshot.
@@ -179,21 +184,15 @@ async def take_snapshot(
             async with storing_tree_refs(git, repository, parent, sent):
                 await stage.prepare()
                 environments = stage.leave_out(is_environment) if is_environment else ()
-                left_out = tuple(map(os.fsdecode, stage.decline(set(map(os.fsencode, declined))))) if declined else ()
-                untracked = () if commit else stage.list_untracked()
-                denied: Collection[str] = ()
-                if find_denied and untracked:
-                    denied = await trio.to_thread.run_sync(find_denied, [file.path for file in untracked])
-                if denied:  # A sandbox can hide the file, but not its blob.
-                    stage.decline(set(map(os.fsencode, denied)))
+                left_out: tuple[str, ...] = ()
+                untracked: tuple[UntrackedFile, ...] = ()
+                choice = Choice()
+                if not commit:
+                    left_out, choice, of_choice = await _withhold(stage, declined, choose)
+                    notes += of_choice
                     untracked = stage.list_untracked()
-                    notes.append(f"not sent, since the agent may not read it: {_some(map(os.fsencode, denied))}")
-                if find_copies and untracked and not yes:
-                    causes = await find_copies([file.path for file in untracked], await stage.list_ignored())
-                    untracked = tuple(replace(file, cause=causes.get(file.path, "")) for file in untracked)
-                local = stage.list_local()
                 if not yes:
-                    await check_new_untracked(untracked, local, find_received, answers)
+                    await check_new_untracked(untracked, find_received, answers)
                 await stage.add()
                 write = partial(stage.commit, with_history=parent is not None)
                 made, (checkouts, of_files) = await run_both(write, partial(stage.describe, keep_dirty=keep_dirty))
@@ -215,9 +214,14 @@ async def take_snapshot(
             notes = [*notes, *of_files]
             if environments:
                 notes.append(f"not sent, since a virtual environment works only here: {_some(environments)}")
-            snapshot = Snapshot(repository, taken, untracked, tuple(notes), setup, boundary, git_state, local=local)
+            snapshot = Snapshot(
+                repository, taken, untracked, tuple(notes), setup, boundary, git_state, private=choice.private
+            )
             snapshot = replace(
-                snapshot, denied=tuple(denied), indexes_ns=tuple(stage.index_times()), unsure=stage.list_unsure()
+                snapshot,
+                withheld=tuple(choice.withheld),
+                indexes_ns=tuple(stage.index_times()),
+                unsure=stage.list_unsure(),
             )
             if not with_layout or commit:
                 if left_out:
@@ -234,6 +238,29 @@ async def take_snapshot(
             raise explain(failed) from failed
         except OSError as error:
             raise write_fault("the snapshot of the work tree", error, hint="check the disk") from error
+
+
+async def _withhold(
+    stage: _Stage, declined: Collection[str], choose: Callable[[Uncommitted], Awaitable[Choice]] | None
+) -> tuple[tuple[str, ...], Choice, list[str]]:
+    """Take out of a stage what stays here; returns the declined untracked files, the choice, and notes."""
+    notes = []
+    declined_paths = set(map(os.fsencode, declined))
+    left_out = stage.decline(declined_paths) if declined else []
+    if reverted := await stage.revert(declined_paths):
+        notes.append(f"sent as committed, as you chose: {_some(reverted)}")
+    choice = Choice()
+    if choose is not None:
+        untracked = [file.path for file in stage.list_untracked()]
+        unrecorded = list(map(os.fsdecode, await stage.list_unrecorded()))
+        choice = await choose(Uncommitted(untracked, unrecorded, stage.list_edited, stage.list_ignored))
+    for reason in dict.fromkeys(choice.withheld.values()):
+        paths = {os.fsencode(path) for path, why in choice.withheld.items() if why == reason}
+        if dropped := stage.decline(paths):
+            notes.append(f"not sent, {reason}: {_some(dropped)}")
+        if reverted := await stage.revert(paths):
+            notes.append(f"sent as committed, {reason}: {_some(reverted)}")
+    return tuple(map(os.fsdecode, left_out)), choice, notes
 
 
 async def _choose_parent(
@@ -345,6 +372,7 @@ class _Stage:
         self._untracked_folders: list[bytes] = []
         self._untracked: list[bytes] = []
         self._local: list[bytes] = []
+        self._reverted: set[bytes] = set()
         self._unfetched: list[bytes] = []
         self._pointers: list[bytes] = []
         self._in_lfs: list[bytes] = []
@@ -488,6 +516,7 @@ class _Stage:
         if unread:
             fresh = (entry.partition(b"\t")[::2] for entry in (await self._run("ls-files", "-s", "-z")).split(b"\0"))
             self._local = [path for head, path in fresh if unread.get(path, head) != head]
+        self._local += [path for path in self._under_filter if path in listed.conflicts]
         return bool(self._unfetched or set(changed.values()) - {b"M"})
 
     async def _leave_out_unfetched(self, absent: dict[bytes, bytes]) -> None:
@@ -596,12 +625,48 @@ class _Stage:
             ]
         return tuple(found)
 
-    def list_local(self) -> tuple[UntrackedFile, ...]:
-        """List tracked files whose content on disk is sent although git does not record it, with sizes."""
-        return tuple(
-            UntrackedFile(os.fsdecode(path), _size(self._repository.top, path))
-            for path in self._all(lambda stage: stage._local)
-        )
+    async def list_unrecorded(self) -> list[bytes]:
+        """List the files that git would not store as they are on disk; call it after :meth:`list_untracked`."""
+        paths = [*self._local, *sorted(await self._filtered(self._untracked))]
+        for folder, stage in self._below.items():
+            paths += [folder + b"/" + path for path in await stage.list_unrecorded()]
+        return paths
+
+    async def list_edited(self) -> list[str]:
+        """List the tracked files of this repository and its submodules that differ from HEAD, or in the index."""
+        paths = list(map(os.fsdecode, sorted({*await self._list_committed(), *self._changed})))
+        for folder, stage in self._below.items():
+            paths += [f"{os.fsdecode(folder)}/{path}" for path in await stage.list_edited()]
+        return paths
+
+    async def _list_committed(self) -> dict[bytes, bytes]:
+        """Return HEAD's mode and id of each file that is staged with other content; the mode of a new one is 0."""
+        head = self._repository.head or object_id("tree", b"", sha256=self._repository.sha256)
+        options = ("--cached", "--raw", "-z", "--no-renames", "--diff-filter=AMT", "--ignore-submodules=all")
+        fields = (await self._run("diff-index", *options, head, "--")).split(b"\0")
+        entries = {}
+        for change, path in zip(fields[0::2], fields[1::2], strict=False):
+            old_mode, _, old_id, *_ = change.removeprefix(b":").split()
+            entries[path] = old_mode + b" " + old_id
+        return entries
+
+    async def revert(self, paths: set[bytes]) -> list[bytes]:
+        """Stage the committed versions of the tracked files among some paths, and return those that differed."""
+        own = paths.intersection(self._paths) if paths else set()
+        reverted = []
+        if own:
+            committed = await self._list_committed()
+            reverted = sorted(own.intersection(committed))
+            feed = b"".join(committed[path] + b"\t" + path + b"\0" for path in reverted)
+            await self._run("update-index", "-z", "--index-info", feed=feed)
+            self._reverted |= own
+            self._local = [path for path in self._local if path not in own]
+            new = {path for path in reverted if committed[path].startswith(b"000000")}
+            self._paths = [path for path in self._paths if path not in new]
+        for folder, stage in self._below.items():
+            inner = {path.removeprefix(folder + b"/") for path in paths if path.startswith(folder + b"/")}
+            reverted += [folder + b"/" + path for path in await stage.revert(inner)]
+        return reverted
 
     def list_sent(self) -> list[bytes]:
         """List the files of this repository and its submodules."""
@@ -609,7 +674,9 @@ class _Stage:
 
     def list_unsure(self) -> list[bytes]:
         """List the files of this repository and its submodules that are not taken from an index as they are."""
-        return self._all(lambda s: [*s._changed, *s._listed.marked, *s._under_filter, *s._in_lfs, *s._untracked])
+        return self._all(
+            lambda s: [*s._changed, *s._reverted, *s._listed.marked, *s._under_filter, *s._in_lfs, *s._untracked]
+        )
 
     def index_times(self) -> list[int]:
         """List the ctimes of the indexes of this repository and its submodules, as ``Snapshot`` has them."""
@@ -705,6 +772,8 @@ class _Stage:
         tags = dict.fromkeys(unseen, HIDDEN)
         tags |= dict.fromkeys((*self._changed, *self._listed.conflicts, *self._below, *self._absent), CACHED)
         for path in self._changed:
+            if path in self._reverted:
+                continue
             if path in in_lfs:
                 file, pointer = self._repository.top / os.fsdecode(path), self._listed.object_id(path).decode()
                 if await trio.to_thread.run_sync(is_content_of, file, pointer):
@@ -715,6 +784,8 @@ class _Stage:
         tags |= dict.fromkeys(await self._list_intended(), INTENDED)
         changes: IndexChanges = {path: [] for path in self._untracked}
         for path, tag in tags.items():
+            if path in self._reverted:  # The user's index may have the changes that stay here.
+                continue
             fields = (head.decode().split() for head in self._listed.heads(path))
             changes[path] = [IndexEntry(tag, int(mode, 8), one, int(stage)) for mode, one, stage in fields]
         return changes
@@ -739,11 +810,6 @@ class _Stage:
     def notes(self) -> list[str]:
         """List the differences between this machine's tree and the one that is sent, for the user."""
         notes = []
-        if local := self._all(lambda stage: stage._local):
-            notes.append(
-                "files that git hides or filters (skip-worktree, assume-unchanged, clean filters) are sent as they "
-                f"are on this disk: {_some(local)}"
-            )
         if unfetched := self._all(lambda stage: stage._unfetched):
             notes.append(
                 f"{len(unfetched)} files outside the sparse checkout are not sent, because this partial clone does "

@@ -1,20 +1,17 @@
-"""Rules for sending untracked files: they are always listed, and need a yes if there are many or one looks like a
-secret.
-"""
+"""Rules for sending untracked files: they are always listed, and need a yes if they are many or large."""
 
 from __future__ import annotations
 
 import operator
 import re
-import shlex
 from collections.abc import Awaitable, Callable, Collection, Iterable
 from contextlib import suppress
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from itertools import accumulate
 
 from mesh.base.errors import Refused
 from mesh.base.known_secrets import is_home_secret, is_secret_name
-from mesh.base.printable import escaped_exactly, first_few, size
+from mesh.base.printable import escaped_exactly, size
 from node.base.operations.questions import NO_ANSWERS, YES, Answers, Question
 
 UNTRACKED_FILES_MAX = 50
@@ -27,8 +24,6 @@ refused unless `--yes` is given.
 """
 UNTRACKED_LIMIT = 20_000
 """Number of untracked files in a tree above which the task is refused (`limit`), also with `--yes`."""
-NAMED_MAX = 5
-"""Number of secret-looking files that a refusal names; further ones are only counted."""
 REMEMBERED_MAX = 100_000
 """Number of untracked files remembered as already listed. Above it, and after a restart, files are listed again."""
 
@@ -45,11 +40,39 @@ FindReceived = Callable[[Collection[str]], Awaitable[set[str]]]
 
 @dataclass(frozen=True, slots=True)
 class UntrackedFile:
-    """A file that git neither tracks nor ignores; ``cause`` says what it has of a withheld file, if anything."""
+    """A file that git neither tracks nor ignores."""
 
     path: str
     size_bytes: int
-    cause: str = ""
+
+
+@dataclass(frozen=True, slots=True)
+class Uncommitted:
+    """The files of a work tree whose content is in no commit.
+
+    Attributes:
+        unrecorded: Those that git would not store as they are on disk: decrypted files and hidden edits.
+        list_edited: Lists the tracked files with changes.
+        list_ignored: Lists the ignored files, and folders with a final slash.
+    """
+
+    untracked: list[str]
+    unrecorded: list[str]
+    list_edited: Callable[[], Awaitable[list[str]]]
+    list_ignored: Callable[[], Awaitable[list[str]]]
+
+
+@dataclass(frozen=True, slots=True)
+class Choice:
+    """A decision on such files.
+
+    Attributes:
+        withheld: The reason for each that stays here. In the place of a tracked one, its committed version goes.
+        private: The names under which a yes to the private ones among the others is stored.
+    """
+
+    withheld: dict[str, str] = field(default_factory=dict)
+    private: tuple[str, ...] = ()
 
 
 class Declined(Refused):
@@ -104,68 +127,37 @@ def is_script_of_secrets(name: str) -> bool:
     return bool(_SCRIPT_OF_SECRETS.fullmatch(name))
 
 
-def check_untracked(
-    files: tuple[UntrackedFile, ...], local: tuple[UntrackedFile, ...] = (), answers: Answers = NO_ANSWERS
-) -> None:
-    """Refuse to send untracked files that need a yes from the user.
-
-    Args:
-        files: All files that are neither tracked nor ignored.
-        local: Tracked files whose content on disk git does not record; only their names are checked.
-        answers: The caller's answers.
+def check_untracked(files: tuple[UntrackedFile, ...], answers: Answers = NO_ANSWERS) -> None:
+    """Refuse to send many or large untracked files without a yes.
 
     Raises:
-        Refused: Reason ``untracked``; the message names the files or counts them. ``--yes`` sends them.
+        Refused: Reason ``untracked``; the message counts the files. ``--yes`` sends them.
     """
     total = sum(file.size_bytes for file in files)
-    ignore, otherwise = (
-        "add files that must not be sent to .gitignore",
-        "send everything with --yes, or run without the tree: --no-tree",
+    if len(files) <= UNTRACKED_FILES_MAX and total <= UNTRACKED_BYTES_MAX:
+        return
+    by_size = sorted(files, key=lambda file: -file.size_bytes)
+    question = Question(
+        f"{len(files)} untracked files ({size(total)}B) would be sent; "
+        f"the largest is {escaped_exactly(by_size[0].path)}",
+        "Send it?",
+        reason="untracked",
+        hint="add files that must not be sent to .gitignore, send everything with --yes, or run without the tree: "
+        "--no-tree",
+        about=["all", *(file.path for file in files)],
     )
-    hint = f"{ignore}, {otherwise}"
-    untracked, tracked = ([one.path for one in kind if one.cause or looks_secret(one.path)] for kind in (files, local))
-    if secret := untracked + tracked:
-        causes = {file.path: f" ({file.cause})" for file in files if file.cause and not looks_secret(file.path)}
-        names = first_few([path + causes.get(path, "") for path in secret], NAMED_MAX, escaped_exactly)
-        if tracked:
-            untrack = escaped_exactly(
-                shlex.join(["git", "rm", "--cached", "--sparse", "--", *(f":/{path}" for path in tracked[:NAMED_MAX])])
-            )
-            hint = (
-                f".gitignore does not hold for tracked files; to keep them here, run `{untrack}` and add them to "
-                f".gitignore; else {otherwise}"
-            )
-        message = f"local files that look like secrets would be sent: {names}"
-        _confirm(answers, message, hint, ["secret", *secret], () if tracked else secret)
-    if len(files) > UNTRACKED_FILES_MAX or total > UNTRACKED_BYTES_MAX:
-        by_size = sorted(files, key=lambda file: -file.size_bytes)
-        totals = accumulate((file.size_bytes for file in by_size), operator.sub, initial=total)
-        _confirm(
-            answers,
-            f"{len(files)} untracked files ({size(total)}B) would be sent; "
-            f"the largest is {escaped_exactly(by_size[0].path)}",
-            hint,
-            ["all", *(file.path for file in files)],
-            (file.path for file, rest in zip(by_size, totals, strict=False) if rest > UNTRACKED_BYTES_MAX),
-        )
-
-
-def _confirm(answers: Answers, message: str, hint: str, about: list[str], declined: Iterable[str]) -> None:
-    question = Question(message, "Send it?", reason="untracked", hint=hint, about=about)
     if answers.require(question).choice != YES:
-        raise Declined(question, declined)
+        totals = accumulate((file.size_bytes for file in by_size), operator.sub, initial=total)
+        largest = (file.path for file, rest in zip(by_size, totals, strict=False) if rest > UNTRACKED_BYTES_MAX)
+        raise Declined(question, largest)
 
 
 async def check_new_untracked(
-    files: tuple[UntrackedFile, ...],
-    local: tuple[UntrackedFile, ...],
-    find_received: FindReceived | None,
-    answers: Answers = NO_ANSWERS,
+    files: tuple[UntrackedFile, ...], find_received: FindReceived | None, answers: Answers = NO_ANSWERS
 ) -> None:
     """Do as :func:`check_untracked`, without the files that the receiver has already."""
     with suppress(Refused):
-        return check_untracked(files, local)
+        return check_untracked(files)
     # Only now, because comparing contents takes time.
-    known = await find_received([file.path for file in (*files, *local)]) if find_received else set()
-    new_files, new_local = (tuple(file for file in kind if file.path not in known) for kind in (files, local))
-    return check_untracked(new_files, new_local, answers)
+    known = await find_received([file.path for file in files]) if find_received else set()
+    return check_untracked(tuple(file for file in files if file.path not in known), answers)

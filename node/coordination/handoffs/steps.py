@@ -77,7 +77,7 @@ class TakenSteps:
         return {
             "notes": [
                 "all that changes in your work tree until you acknowledge this message is the step's result",
-                "files that look like secrets are left out unless git tracks them",
+                "files that may be private are left out unless git tracks them",
             ]
         }
 

@@ -9,14 +9,16 @@ from dataclasses import dataclass
 from functools import partial
 from pathlib import Path
 
+import trio
+
 from mesh.base.errors import MeshError, OurFault, Refused
 from node.base.git.repository import Repository, find_repository
 from node.base.git.snapshot import Snapshot, take_snapshot
-from node.base.git.untracked import looks_secret
-from node.tasks.requester.clone_answer import load_answer
 from node.tasks.requester.denied_paths import find_denied
-from node.tasks.requester.folder_search import find_untracked_copies
+from node.tasks.requester.file_consent import FileConsent, list_fleet
+from node.tasks.requester.find_private import is_private_file
 from node.tasks.requester.received_objects import copy_missing
+from node.tasks.requester.tree_consent import agreed_snapshot
 from node.tasks.state.context import TaskContext
 from node.tasks.state.ref_store import open_store
 
@@ -44,24 +46,16 @@ class Trees:
 
     async def record(self, repository: Repository, *, yes: bool, for_agent: bool = False) -> Snapshot:
         """Store the work tree as a commit, with the untracked files that are not ignored; without ``yes`` not if they
-        look like secrets, and ``for_agent`` without those that an agent may not read.
+        are private, and ``for_agent`` without those that an agent may not read.
         """
         context = self.context
         try:
             with tempfile.TemporaryDirectory(prefix="tree-", dir=context.folder) as scratch:
                 sent = Path(scratch, "sent")
-                declined = load_answer(context.store, repository).withheld
-                copies = partial(find_untracked_copies, context, repository)
                 denied = partial(find_denied, context, repository, [str(repository.top)]) if for_agent else None
-                snapshot = await take_snapshot(
-                    context.own_git,
-                    repository,
-                    sent,
-                    yes=yes,
-                    declined=declined,
-                    find_denied=denied,
-                    find_copies=copies,
-                )
+                consent = FileConsent(context, repository, list_fleet(context, repository), yes=yes, find_denied=denied)
+                take = partial(take_snapshot, context.own_git, repository, sent)
+                snapshot = await agreed_snapshot(consent, sent, take)
                 commit = snapshot.commit
                 if commit != repository.head:
                     await copy_missing(
@@ -98,12 +92,11 @@ class Trees:
         return []
 
     async def patch(self, repository: Repository, old: str, new: str) -> bytes:
-        """Return the change between two commits for ``git apply --3way``, without the untracked files that look like
-        secrets.
-        """
+        """Return the change between two commits for ``git apply --3way``, without the untracked private files."""
         git, top = self.context.own_git, repository.top
         names = os.fsdecode(await git.run([*_DIFF, "-z", "--name-only", old, new, "--"], cwd=top)).split("\0")
-        if secret := set(filter(looks_secret, names)):
+        is_private = partial(is_private_file, top)
+        if secret := await trio.to_thread.run_sync(set, filter(is_private, names)):
             secret -= set(
                 os.fsdecode(
                     await git.run(["ls-files", "-z", *(["--with-tree=HEAD"] if repository.head else [])], cwd=top)

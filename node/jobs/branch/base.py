@@ -26,7 +26,7 @@ from node.jobs.state.job import Job
 from node.tasks.apply.merge import MERGE_SINCE
 from node.tasks.apply.objects import open_scratch
 from node.tasks.requester.denied_paths import denied_in_job
-from node.tasks.requester.folder_search import find_untracked_copies
+from node.tasks.requester.file_consent import FileConsent, list_fleet
 from node.tasks.requester.received_objects import copy_missing
 from node.tasks.requester.tree_consent import agreed_snapshot, check_setup
 from node.tasks.state.context import TaskContext
@@ -102,11 +102,10 @@ async def take_base(
         repository = await _repository(context.own_git, cwd)
         async with open_scratch(context) as scratch:
             denied = partial(denied_in_job, context, repository)
-            take = partial(
-                take_snapshot, context.own_git, repository, scratch / "sent", yes=yes, ref=ref, find_denied=denied
-            )
-            take = partial(take, find_copies=partial(find_untracked_copies, context, repository))
-            snapshot = await agreed_snapshot(context, repository, scratch / "sent", answers, take)
+            fleet = list_fleet(context, repository)
+            consent = FileConsent(context, repository, fleet, answers, yes, cwd=cwd, find_denied=denied)
+            take = partial(take_snapshot, context.own_git, repository, scratch / "sent", ref=ref)
+            snapshot = await agreed_snapshot(consent, scratch / "sent", take)
             if setup_yes is not None:
                 await check_setup(context, snapshot.setup, answers, yes=setup_yes)
             if snapshot.commit != repository.head:

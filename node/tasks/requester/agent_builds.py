@@ -156,7 +156,7 @@ async def _denied_source(
     except ValueError:
         return patterns[0]
     listed = await list_files(context.own_git, top, "--recurse-submodules")
-    listed += [*names, *snapshot.denied, *(file.path for file in snapshot.untracked)]
+    listed += [*names, *snapshot.withheld, *(file.path for file in snapshot.untracked)]
     sources = (path for path in listed if not path.endswith(TEMPLATE_ENDINGS))
     return await run_sync(next, filter(is_denied, sources), "")
 

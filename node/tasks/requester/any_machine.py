@@ -7,11 +7,9 @@ from dataclasses import replace
 from mesh.base.errors import Refused
 from mesh.base.names import NodeId
 from node.base.git.snapshot import Snapshot
-from node.base.git.stored_files import list_stored
-from node.base.git.untracked import FindReceived, check_new_untracked, looks_secret
-from node.base.messages.extra_files import shown_path
+from node.base.git.untracked import FindReceived, check_new_untracked
 from node.tasks.requester.clone_answer import load_answer
-from node.tasks.requester.file_rule import Kind, goes, takes_folder
+from node.tasks.requester.file_rule import Kind, goes, has_yes, takes_folder
 from node.tasks.requester.recipients import excluded_machines
 from node.tasks.requester.request import Draft
 from node.tasks.requester.sent_files import SentFiles
@@ -29,8 +27,6 @@ async def with_any_machine(context: TaskContext, draft: Draft, task: Task) -> Ta
         return replace(task, any_machine=terms)
     if draft.builds.has_native or (draft.whole and any(part.native for part in draft.whole.parts)):
         terms = replace(terms, platform=context.platforms.get(task.worker, ""))
-    if not request.yes and await _has_secrets_of_siblings(context, task):
-        return replace(task, any_machine=replace(terms, only=(task.worker,)))
     excluded = excluded_machines(context, snapshot.repository)
     own = [member.node for member in context.directory.members() if member.is_in_fleet and member.node not in excluded]
     covered = [node for node in own if await _is_covered(context, draft, snapshot, node)]
@@ -39,6 +35,7 @@ async def with_any_machine(context: TaskContext, draft: Draft, task: Task) -> Ta
         draft.whole
         or draft.builds.files
         or request.agreed_paths
+        or (not request.yes and (snapshot.private or draft.private))
         or not (request.yes or await _needs_no_yes(snapshot, None))
     ):
         terms = replace(terms, only=tuple(covered[:COVERED_MAX]))
@@ -52,23 +49,19 @@ async def _is_covered(context: TaskContext, draft: Draft, snapshot: Snapshot, no
         member = context.directory.member(node)
         if not goes(load_answer(context.store, snapshot.repository), "", Kind.IGNORED, draft.request.use, member):
             return False
+    if draft.request.yes:
+        return True
+    answer = load_answer(context.store, snapshot.repository)
+    if not all(has_yes(answer, name, context.directory.member(node)) for name in (*snapshot.private, *draft.private)):
+        return node == draft.request.node
     sent = SentFiles(context, node, "", snapshot.repository.top)
-    return draft.request.yes or await _needs_no_yes(snapshot, sent.in_trees)
+    return await _needs_no_yes(snapshot, sent.in_trees)
 
 
 async def _needs_no_yes(snapshot: Snapshot, find_received: FindReceived | None) -> bool:
-    """Check that the untracked files are harmless, or that a machine has got the same ones before."""
+    """Check that the untracked files are few and small, or that a machine has got the same ones before."""
     try:
-        await check_new_untracked(snapshot.untracked, snapshot.local, find_received)
+        await check_new_untracked(snapshot.untracked, find_received)
     except Refused:
         return False
     return True
-
-
-async def _has_secrets_of_siblings(context: TaskContext, task: Task) -> bool:
-    """Check for files of a sibling repository that may have passed without a yes because the worker has them."""
-    extra, mirror = task.spec.extra_files, context.extra_mirror_of(task)
-    if extra is None or mirror is None or not any(name.startswith("../") for name in extra.names):
-        return False
-    stored = await list_stored(context.isolated_git, mirror.folder, extra.commit)
-    return any(path.startswith("../") and looks_secret(path) for path in map(shown_path, stored.entries))

@@ -14,7 +14,7 @@ from node.base.git.repository import Repository, find_repository
 from node.base.operations.call import Call
 from node.tasks.requester.clone_answer import BUILD_NO, Machines, after_no, asked_id, changing_answer, load_answer
 from node.tasks.requester.clone_question import AGREED_MAX, keep_paths
-from node.tasks.requester.extra_files import checked_names
+from node.tasks.requester.extra_files import checked_names, find_plain_folder, git_for
 from node.tasks.requester.file_rule import Kind, Use, goes, takes_folder
 from node.tasks.requester.folder_search import search_folder
 from node.tasks.requester.ignored_here import list_ignored
@@ -27,7 +27,9 @@ PATHS_MAX = 1_000
 
 async def show_or_change(context: TaskContext, call: Call, cwd: Path | None) -> replies.CloneFiles:
     """Apply the changes that a call names to the answer of the clone around a folder, and return that answer."""
-    repository = await find_repository(context.own_git, cwd) if cwd else None
+    repository = None
+    if cwd is not None:
+        repository = await find_repository(context.own_git, cwd) or await find_plain_folder(context, cwd)
     if repository is None or cwd is None:
         raise Usage("this folder is not in a git repository")
     send, keep = (_from_top(call, name, cwd, repository.top) for name in ("send", "keep"))
@@ -67,7 +69,7 @@ async def show_or_change(context: TaskContext, call: Call, cwd: Path | None) -> 
     ]
     return {
         "machines": machines,
-        "sent": [path for path in answer.paths if not answer.withholds(path)],
+        "sent": [path for path in (*answer.paths, *answer.private) if not answer.withholds(path)],
         "kept": sorted(answer.withheld),
         "builds": {pattern or ".": letter != BUILD_NO for pattern, letter in answer.builds.items()},
         "install": answer.install,
@@ -90,7 +92,7 @@ async def _send_paths(context: TaskContext, repository: Repository, paths: list[
                 raise Usage(f"all of {escaped_exactly(above)} is kept here", hint="give that folder to --send")
         answer.kept = [path for path in answer.kept if path not in paths]
         answer.declined = [path for path in answer.declined if path not in paths]
-    ignored = await list_ignored(context.own_git, context.own_git, top)
+    ignored = await list_ignored(git_for(context, repository), context.own_git, top)
     parts = await search_folder(context, repository, ignored, ())
     builds = {part.root.removesuffix("/"): part.marks for part in parts if part.marks}
     files = [path for part in parts if not part.why_not for path in part.files]
@@ -102,5 +104,7 @@ async def _send_paths(context: TaskContext, repository: Repository, paths: list[
                 answer.builds_with_values |= {mark.hex(): True for mark in builds[path]}
             elif is_ignored and path not in answer.paths and not (answer.folder.agreed and path in of_folder):
                 answer.paths.append(path)
+            elif not is_ignored and (top / path).is_file():
+                answer.private.setdefault(path, False)
         if len(answer.paths) > AGREED_MAX:
             raise Usage(f"an answer sends at most {AGREED_MAX} secrets and packages", hint="for others, use --with")

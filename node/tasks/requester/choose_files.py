@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import dataclasses
 import os
-from collections.abc import Mapping
+from collections.abc import Collection, Mapping
 from pathlib import Path
 
 import trio
@@ -12,6 +12,7 @@ import trio
 from mesh.base.errors import Usage
 from node.base.git.repository import Repository
 from node.base.git.snapshot import Snapshot
+from node.base.git.untracked import Choice
 from node.base.messages.agent_config import ConfigFile
 from node.base.messages.extra_files import EXTRA_PATHS_MAX, ExtraFiles
 from node.tasks.requester.agent_builds import choose_builds
@@ -26,6 +27,7 @@ from node.tasks.requester.extra_files import (
     prepare_extra_files,
     split_attached,
 )
+from node.tasks.requester.file_consent import consent_for
 from node.tasks.requester.file_rule import Kind, goes
 from node.tasks.requester.folder_notes import IGNORED, is_among, not_sent_rows, reason_of
 from node.tasks.requester.folder_search import folder_for
@@ -80,10 +82,10 @@ async def extra_files_for(
     snapshot: Snapshot | None,
     folder: Path,
     of_folder: Mapping[str, os.stat_result],
-) -> tuple[ExtraFiles | None, dict[str, os.stat_result], list[str]]:
-    """Store the files that go beside the tree; returns their part of the offer, their states, and notes."""
+) -> tuple[ExtraFiles | None, dict[str, os.stat_result], list[str], tuple[str, ...]]:
+    """Store the files that go beside the tree; returns as :func:`prepare_extra_files` does."""
     if not (request.with_paths or request.agreed_paths or of_folder):
-        return None, {}, []
+        return None, {}, [], ()
     if snapshot is None or request.cwd is None:
         raise Usage("--with sends files, and --no-tree sends none", hint="leave out one of them")
     if request.cluster:
@@ -91,6 +93,14 @@ async def extra_files_for(
     repository = snapshot.repository
     names = checked_names(context, repository.top, request.cwd, (*request.with_paths, *request.agreed_paths))
     agreed = set(names).difference(checked_names(context, repository.top, request.cwd, request.with_paths))
+    consent = dataclasses.replace(consent_for(context, repository, [request]), named=names)
+
+    async def choose(paths: list[str], unrecorded: Collection[str]) -> Choice:
+        ignored = snapshot.ignored
+        if ignored is None:
+            ignored = await list_ignored(git_for(context, repository), context.own_git, repository.top)
+        return await consent.choose_further(paths, unrecorded, ignored, snapshot.withheld)
+
     return await prepare_extra_files(
         context,
         snapshot,
@@ -100,6 +110,7 @@ async def extra_files_for(
         answers=request.answers,
         worker=request.node,
         agreed=agreed,
+        choose=choose,
         of_folder=of_folder or None,
     )
 

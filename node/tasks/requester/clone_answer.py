@@ -56,7 +56,8 @@ class CloneAnswer:
         agents_folder: Those of them on which the commands of the person's agents get it too.
         paths: The secrets and local packages that are sent.
         asked: The :func:`asked_id` of those that a question was about.
-        declined: Untracked files that stay here.
+        private: The private files that go wherever the tree or ``--with`` has them; True if to workers too.
+        declined: Files that stay here; of a tracked one, the committed version goes.
         kept: Files and folders that stay here even after ``--ask-setup``.
         builds: The answer about each build for delegated agents, by its folder or a pattern.
         builds_with_values: Whether commands get a build that has something of a withheld file, by the mark of that.
@@ -72,6 +73,7 @@ class CloneAnswer:
     agents_folder: Machines = field(default_factory=Machines)
     paths: list[str] = field(default_factory=list)
     asked: list[str] = field(default_factory=list)
+    private: dict[str, bool] = field(default_factory=dict)
     declined: list[str] = field(default_factory=list)
     kept: list[str] = field(default_factory=list)
     builds: dict[str, str] = field(default_factory=dict)

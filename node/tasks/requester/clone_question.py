@@ -31,11 +31,11 @@ from node.tasks.environment.services import SERVICE_FILES, service_ports_untrust
 from node.tasks.requester.clone_answer import CloneAnswer, after_no, asked_id, changing_answer, inbox_key, load_answer
 from node.tasks.requester.clone_options import agreed_paths, why_without_options
 from node.tasks.requester.extra_files import checked_names, git_for, is_plain_folder
-from node.tasks.requester.extra_listing import Listing
+from node.tasks.requester.extra_listing import Listing, list_unrecorded
 from node.tasks.requester.file_rule import Kind, Use, goes, takes_folder, waits_with_declined_option
 from node.tasks.requester.folder_notes import first_sent
 from node.tasks.requester.folder_search import can_be_sent, folder_for, search_folder, search_readable
-from node.tasks.requester.ignored_here import artifact_test, list_files, list_ignored, settings_first
+from node.tasks.requester.ignored_here import artifact_test, list_ignored, settings_first
 from node.tasks.requester.path_dependencies import find_dependencies
 from node.tasks.requester.placement import request_capacity
 from node.tasks.requester.recipients import excluded_machines
@@ -409,19 +409,24 @@ async def keep_paths(context: TaskContext, repository: Repository, typed: Sequen
     """Keep some paths here from now on; returns notes for the person.
 
     Raises:
-        Usage: One is missing or tracked. The others are kept all the same.
+        Usage: One is missing. The others are kept all the same.
     """
     paths = [str(PurePath(path)) for path in typed]
-    tracked = set(await list_files(git_for(context, repository), repository.top, "--recurse-submodules"))
-    wrong = [path for path in paths if path in tracked or not _is_inside(repository.top, path)]
+    wrong = [path for path in paths if not _is_inside(repository.top, path)]
     kept = set(paths).difference(wrong)
+    # A no to a folder leaves its tracked files alone, but for those that are decrypted or hidden from git.
+    for folder in [path for path in kept if not path.startswith("../") and (repository.top / path).is_dir()]:
+        unrecorded = await list_unrecorded(git_for(context, repository), repository.top / folder)
+        kept.update(f"{folder}/{path}" for path in unrecorded)
     notes = []
     if kept:
         async with changing_answer(context, repository) as answer:
             answer.kept = sorted(kept.union(answer.kept))
         notes = await after_no(context, repository, kept)
     if wrong:
-        raise Usage(f"{escaped_exactly(wrong[0])} is no ignored or untracked path", hint="; ".join(notes))
+        raise Usage(
+            f"{escaped_exactly(wrong[0])} is no file or folder in or beside this work tree", hint="; ".join(notes)
+        )
     return notes
 
 
@@ -432,7 +437,7 @@ def secrets_in(parts: Sequence[Part]) -> list[str]:
 
 
 def _is_inside(top: Path, path: str) -> bool:
-    return {"", ".", ".."}.isdisjoint(path.split("/")) and os.path.lexists(top / path)
+    return {"", ".", ".."}.isdisjoint(path.removeprefix("../").split("/")) and os.path.lexists(top / path)
 
 
 def _named(path: str, size_bytes: int) -> str:

@@ -53,7 +53,7 @@ async def check_files(context: TaskContext, task: Task, worker: NodeId, *, needs
     if waits_with_declined_option(answer, task):
         raise _refusal("the task has --auto or --reach, which you have turned off for its clone")
     try:
-        declined = await in_tree(context, task, repository, answer.withheld)
+        declined = await in_tree(context, task, repository, set(answer.withheld) - _typed_names(task))
         declined += await _beside_tree(context, task, worker, repository, answer)
     except GitFailed as failed:
         raise _refusal("the files of the task cannot be read", reason="no_tree") from failed
@@ -62,21 +62,43 @@ async def check_files(context: TaskContext, task: Task, worker: NodeId, *, needs
 
 
 async def in_tree(context: TaskContext, task: Task, repository: Repository, paths: Collection[str]) -> list[str]:
-    """List the untracked files of a task's tree at or below some paths; raises GitFailed or Refused."""
+    """List the files of a task's tree that a no to some paths keeps here; raises GitFailed or Refused."""
+    paths = [path for path in paths if not path.startswith("../")]
     if not (paths and task.spec.tree):
         return []
     named, below = set(paths), ["."] if len(paths) > PATHSPECS_MAX else paths
     stored = await list_tree(context.isolated_git, sent_tree(context, task), task.spec.tree, below)
     listed = [path for path in stored if not named.isdisjoint((path, *parents(path)))]
     tracked = await list_files(context.own_git, repository.top, "--recurse-submodules") if listed else []
-    return sorted(set(listed).difference(tracked))
+    declined = set(listed).difference(tracked)
+    for path in named.intersection(listed, tracked):
+        if not await _is_committed(context, repository.top / path, stored[path].partition(" ")[2]):
+            declined.add(path)
+    return sorted(declined)
+
+
+async def _is_committed(context: TaskContext, file: Path, blob: str) -> bool:
+    """Check that some commit has a version of a file, which may be in a submodule."""
+    folder = next(folder for folder in file.parents if folder.is_dir())
+    search = ["--literal-pathspecs", "log", "--all", "-1", "-m", "--format=%H", f"--find-object={blob}"]
+    with suppress(GitFailed):  # The repository does not have that object.
+        return bool(await context.own_git.run([*search, "--", str(file.relative_to(folder))], cwd=folder))
+    return False
+
+
+def _typed_names(task: Task) -> set[str]:
+    extra = task.spec.extra_files
+    return set(extra.names).difference(extra.lasting_names) if extra else set()
 
 
 async def _beside_tree(
     context: TaskContext, task: Task, worker: NodeId, repository: Repository, answer: CloneAnswer
 ) -> list[str]:
     extra, mirror = task.spec.extra_files, context.extra_mirror_of(task)
-    if extra is None or mirror is None or not extra.lasting:
+    if extra is None or mirror is None:
+        return []
+    typed = _typed_names(task)
+    if not extra.lasting and all(typed.isdisjoint((*parents(path), ".")) for path in answer.withheld):
         return []
     # The worker may still have that commit, and would not ask for it.
     if not mirror.has_tree(extra.commit):

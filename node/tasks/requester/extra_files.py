@@ -5,7 +5,7 @@ from __future__ import annotations
 import os
 import shlex
 import stat
-from collections.abc import Collection, Iterator, Mapping, Sequence
+from collections.abc import Awaitable, Callable, Collection, Iterator, Mapping, Sequence
 from contextlib import contextmanager, suppress
 from dataclasses import replace
 from functools import partial
@@ -25,7 +25,7 @@ from node.base.git.repository import Repository, find_repository
 from node.base.git.snapshot import PATHSPECS_MAX, Snapshot
 from node.base.git.tree_check import is_git_name
 from node.base.git.unpack import list_tree
-from node.base.git.untracked import check_new_untracked
+from node.base.git.untracked import Choice, check_new_untracked
 from node.base.messages.agent_config import ATTACHED_BYTES_MAX, ConfigFile
 from node.base.messages.extra_files import EXTRA_PATH_BYTES_MAX, EXTRA_PATHS_MAX, ExtraFiles, some_paths
 from node.base.operations.questions import Answers
@@ -39,8 +39,15 @@ from node.tasks.state.left_output import parents
 from node.tasks.state.task import REQUESTED, Key
 
 
-async def open_plain_folder(context: TaskContext, cwd: Path, typed: Sequence[str]) -> Repository:
+async def open_plain_folder(
+    context: TaskContext,
+    cwd: Path,
+    typed: Sequence[str],
+    list_doubtful: Callable[[Repository, list[str]], Awaitable[set[str]]],
+) -> Repository:
     """Record a folder without git in its private repository: the outermost named one that contains ``cwd``.
+
+    The files that ``list_doubtful`` selects stay untracked, so that the snapshot asks about them.
 
     Raises:
         Usage: No such folder is named.
@@ -57,9 +64,22 @@ async def open_plain_folder(context: TaskContext, cwd: Path, typed: Sequence[str
             await trio.to_thread.run_sync(listing.add_files, await list_unignored(git, top, git_dir))
             if (repository := await find_repository(git, top)) is None:
                 raise Refused("the index of this folder is damaged", reason="git", hint=f"delete {git_dir}")
-            head = await commit_folder(git, repository, listing.files)
-    # The id keeps the worker's mirror and caches apart from those of a repository with the same name.
-    return replace(repository, head=head, repository_id=source)
+            # The id keeps the worker's mirror and caches apart from those of a repository with the same name.
+            repository = replace(repository, repository_id=source)
+            doubtful = await list_doubtful(repository, list(listing.files))
+            head = await commit_folder(git, repository, listing.files.keys() - doubtful)
+    return replace(repository, head=head)
+
+
+async def find_plain_folder(context: TaskContext, cwd: Path) -> Repository | None:
+    """Find the private repository of a folder around ``cwd`` that a task was sent from."""
+    real = Path(await trio.Path(cwd).resolve())
+    for top in (real, *real.parents):
+        source = source_of(context, top)
+        git_dir = context.private_repository(source)
+        if git_dir.exists() and (repository := await find_repository(context.own_git.for_folder(top, git_dir), top)):
+            return replace(repository, repository_id=source)
+    return None
 
 
 def git_for(context: TaskContext, repository: Repository) -> Git:
@@ -126,19 +146,21 @@ async def prepare_extra_files(
     answers: Answers,
     worker: NodeId,
     agreed: Collection[str],
+    choose: Callable[[list[str], Collection[str]], Awaitable[Choice]],
     of_folder: Mapping[str, os.stat_result] | None = None,
-) -> tuple[ExtraFiles, dict[str, os.stat_result], list[str]]:
-    """Store the files of ``--with``, and return their part of the offer, their states, and notes for the user.
+) -> tuple[ExtraFiles, dict[str, os.stat_result], list[str], tuple[str, ...]]:
+    """Store the files of ``--with``; returns their part of the offer, their states, notes, and the private ones.
 
     Args:
         context: Shared dependencies of the task code.
         snapshot: The task's tree.
         names: From :func:`checked_names`.
         folder: The task's folder, with the snapshot.
-        yes: Untracked files of sibling repositories are sent without asking.
+        yes: Many or large untracked files of sibling repositories are sent without asking.
         answers: The caller's answers about them.
         worker: The machine that gets them.
         agreed: Those of the names that only the clone's answer sends.
+        choose: Decides on some files, given those that are decrypted or hidden from git.
         of_folder: The ignored files of a folder that is sent as it is, or None.
 
     Raises:
@@ -160,11 +182,11 @@ async def prepare_extra_files(
             await listing.add(context.own_git, name)
         typed = set(names).difference(agreed)
         declined = _withhold_declined(listing, typed, set(load_answer(context.store, repository).withheld))
-        withheld = _withhold_secrets(listing, names, agreed)
+        choice = await _withhold_private(listing, snapshot, choose)
         optional = {path: state for path, state in (of_folder or {}).items() if path not in in_tree}
         listing.files |= optional
         listing.optional = set(optional)
-        notes = list(_notes(extra, listing, withheld))
+        notes = list(_notes(extra, listing, choice.withheld))
         if declined:
             notes.append(f"files that you declined are sent only if --with names them: {some_paths(declined)}")
         if any(map(_may_be_built, listing.files)):
@@ -181,13 +203,14 @@ async def prepare_extra_files(
                     find_received = partial(
                         SentFiles(context, worker, "", repository.top).in_extra_files, mirror.folder
                     )
-                    await check_new_untracked(tuple(listing.untracked), (), find_received, answers)
+                    untracked = tuple(file for file in listing.untracked if file.path in listing.files)
+                    await check_new_untracked(untracked, find_received, answers)
                 stored = await trio.to_thread.run_sync(find_stored, mirror, listing, extra.names)
                 commit, changed_times = stored or (await store_files(git, mirror, listing, extra.names, folder), b"")
                 extra = replace(extra, commit=commit, changed_times=changed_times)
         if moving := sorted(listing.optional.difference(listing.files)):
             notes.append(f"not sent, since a program is writing them: {some_paths(moving)}")
-        return extra, listing.files, notes
+        return extra, listing.files, notes, choice.private
 
 
 async def _list_sources(context: TaskContext, snapshot: Snapshot, git: Git, sent: Path) -> dict[str, str]:
@@ -231,25 +254,26 @@ def _withhold_declined(listing: Listing, typed: set[str], declined: set[str]) ->
     return withheld
 
 
-def _withhold_secrets(listing: Listing, names: Collection[str], agreed: Collection[str]) -> list[str]:
-    """Take the files that look secret out of the agreed folders, since the yes was none to them."""
-    folders = {name for name in agreed if not (name.startswith("../") or has_secret_name(name))}
-    named = set(names).difference(agreed)
-    others = set(names) - folders
-    if not agreed or "." in named:
-        return []
-    withheld = []
-    for path in list(listing.files):
-        around = {path, *parents(path)}
-        if not around.isdisjoint(folders) and around.isdisjoint(others) and has_secret_name(path):
-            del listing.files[path]
-            withheld.append(path)
-    return sorted(withheld)
+async def _withhold_private(
+    listing: Listing, snapshot: Snapshot, choose: Callable[[list[str], Collection[str]], Awaitable[Choice]]
+) -> Choice:
+    """Take out the files that lack a yes, and those that the snapshot has kept here."""
+    for path in snapshot.withheld:
+        listing.files.pop(path, None)
+    paths = [path for path, state in listing.files.items() if stat.S_ISREG(state.st_mode)]
+    unrecorded = listing.unrecorded.intersection(paths)
+    uncommitted = [path for path in paths if path not in listing.tracked]
+    if not (uncommitted or unrecorded):
+        return Choice()
+    choice = await choose(uncommitted, sorted(unrecorded))
+    for path in choice.withheld:
+        del listing.files[path]
+    return choice
 
 
-def _notes(extra: ExtraFiles, listing: Listing, withheld: Sequence[str]) -> Iterator[str]:
-    if withheld:
-        yield f"files that look like secrets are sent only if --with names them: {some_paths(withheld)}"
+def _notes(extra: ExtraFiles, listing: Listing, withheld: Mapping[str, str]) -> Iterator[str]:
+    for reason in dict.fromkeys(withheld.values()):
+        yield f"not sent, {reason}: {some_paths([path for path, why in withheld.items() if why == reason])}"
     if siblings := [f"../{name}" for name in extra.siblings]:
         yield f"sent without git history, and changes do not come back: {some_paths(siblings)}"
     if skipped := [path for path in listing.skipped if not path.endswith("__pycache__")]:

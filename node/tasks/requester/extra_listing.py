@@ -34,6 +34,8 @@ class Listing:
         in_tree: Files to leave out, because the tree has them.
         files: States of the files, links and empty folders.
         skipped: Dependency folders, repositories' own folders, sockets and devices, which are not sent.
+        tracked: The files that sibling repositories track.
+        unrecorded: Their files that may be decrypted or hidden from git.
         untracked: Those files of sibling repositories that git neither tracks nor ignores.
     """
 
@@ -41,6 +43,8 @@ class Listing:
     in_tree: Collection[str] = ()
     files: dict[str, os.stat_result] = field(default_factory=dict)
     skipped: list[str] = field(default_factory=list)
+    tracked: set[str] = field(default_factory=set)
+    unrecorded: set[str] = field(default_factory=set)
     untracked: list[UntrackedFile] = field(default_factory=list)
     size_bytes: int = 0
     optional: set[str] = field(default_factory=set)
@@ -85,8 +89,11 @@ class Listing:
             if await trio.Path(self.top, folder, ".git").exists():
                 await self._add_repository(git, folder)
         for path, tag in tags.items():
-            if tag == "?" and path in self.files:
+            if tag != "?":
+                self.tracked.add(path)
+            elif path in self.files:
                 self.untracked.append(UntrackedFile(path, self.files[path].st_size))
+        self.unrecorded.update(f"{name}/{path}" for path in await list_unrecorded(git, self.top / name))
 
     def add_files(self, paths: Iterable[str]) -> list[str]:
         """Add the existing files among some paths, and return the folders among them; call it in a thread."""
@@ -132,6 +139,20 @@ class Listing:
             raise _too_much(f"{EXTRA_BYTES_MAX >> 30} GiB", path)
         if len(self.files) > EXTRA_FILES_MAX:
             raise _too_much(f"{EXTRA_FILES_MAX:,} files", path)
+
+
+async def list_unrecorded(git: Git, folder: Path) -> list[str]:
+    """List a folder's files that have a filter other than Git LFS, or whose edits git does not show."""
+    listed = await git.run(["ls-files", "-z", "-v", "-c", "-o", "--exclude-standard"], cwd=folder)
+    tags = {entry[2:]: entry[0] for entry in split_paths(listed)}
+    feed = os.fsencode("".join(f"{path}\0" for path in tags))
+    fields = split_paths(await git.run(["check-attr", "-z", "--stdin", "filter"], cwd=folder, feed=feed))
+    filters = dict(zip(fields[0::3], fields[2::3], strict=False))
+    return [
+        path
+        for path, tag in tags.items()
+        if tag == "S" or tag.islower() or filters.get(path) not in ("unspecified", "unset", "lfs")
+    ]
 
 
 def _too_much(limit: str, path: str) -> Refused:

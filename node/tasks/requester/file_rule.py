@@ -26,9 +26,8 @@ class Use(Enum):
 
 
 class Kind(Enum):
-    """The kinds of files that git does not track."""
+    """The kinds of files that a task gets only by the clone's answer."""
 
-    UNTRACKED = auto()
     IGNORED = auto()
     PRIVATE = auto()
     """A secret or a local package, which goes only after a yes to its name."""
@@ -51,8 +50,6 @@ def goes(
     """
     if answer.withholds(path):
         return False
-    if kind is Kind.UNTRACKED:
-        return True
     if use is Use.OTHER or member is None or not takes_folder(member):
         return False
     if kind is Kind.PRIVATE:
@@ -74,13 +71,22 @@ def goes(
     return for_commands if for_agents else for_agents
 
 
+def has_yes(answer: CloneAnswer, name: str, member: Member | None) -> bool:
+    """Check that a private file of the tree or of ``--with`` may go to a machine."""
+    if name not in answer.private or member is None or not member.mine:
+        return False
+    return answer.private[name] or takes_folder(member)
+
+
 def covers(answer: CloneAnswer, task: Task, member: Member | None, path: str) -> bool:
-    """Check that an extra file of a stored task has not been declined for a machine. ``--with`` needs no answer."""
+    """Check that an extra file of a stored task has not been declined for a machine."""
     extra = task.spec.extra_files
     assert extra is not None
     around = [name for name in extra.names if is_below(path, name) or (name == "." and not extra.is_whole)]
-    if any(name not in extra.lasting_names for name in around):
-        return True
+    if typed := [name for name in around if name not in extra.lasting_names]:
+        # ``--with`` overrides a no to its path or to a folder above it.
+        declined = [other for other in answer.withheld if is_below(path, other)]
+        return all(any(is_below(name, other) for name in typed) for other in declined)
     use = Use.AGENTS_COMMAND if task.agent_depth else Use.COMMAND
     if task.spec.agent:
         use = Use.DELEGATE

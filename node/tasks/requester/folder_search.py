@@ -23,16 +23,7 @@ from node.tasks.requester.ignored_here import artifact_test
 from node.tasks.requester.placement import answer_s, request_capacity
 from node.tasks.requester.request import RunRequest
 from node.tasks.requester.tracked_files import tracked_lister
-from node.tasks.requester.whole_folder import (
-    Part,
-    WholeFolder,
-    choose_parts,
-    find_clashing,
-    find_parts,
-    find_withheld,
-    list_parts,
-)
-from node.tasks.requester.withheld_copies import NAMESAKE, SECRET, Finding
+from node.tasks.requester.whole_folder import Part, WholeFolder, choose_parts, find_clashing, find_parts
 from node.tasks.state.context import TaskContext
 
 
@@ -60,34 +51,11 @@ async def search_readable(
     """Search them for an agent, and withhold those that it may not read."""
     parts = await search_folder(context, repository, ignored, sent)
     paths = [path for part in parts for path in part.files]
-    if paths and (denied := await run_sync(denied_in_request, context, repository, request, paths)):
+    denials = await run_sync(denied_in_request, context, repository, request, paths) if paths else {}
+    agreed = load_answer(context.store, repository).despite_denial
+    if denied := [path for path, denial in denials.items() if denial.binds_commands or not agreed.get(path)]:
         return await search_folder(context, repository, ignored, sent, denied=denied)
     return parts
-
-
-async def find_untracked_copies(
-    context: TaskContext, repository: Repository, untracked: list[str], ignored: list[str], sent: Collection[str] = ()
-) -> dict[str, str]:
-    """Say for each untracked file that has the content or a value of a withheld one, which that is."""
-    declined = set(load_answer(context.store, repository).withheld).difference(sent)
-    if not (ignored or declined):
-        return {}
-    top, tracked = repository.top, tracked_lister(context, repository)
-
-    def search() -> dict[str, list[Finding]]:
-        withheld = find_withheld(top, list_parts(top, ignored, sent, declined, tracked), declined, tracked)
-        files = {}
-        for path in untracked:
-            with suppress(OSError):
-                files[path] = os.lstat(top / path)
-        return withheld.search(files, ())
-
-    causes: dict[str, str] = {}
-    for path, findings in (await run_sync(search)).items():
-        for why, source, _ in findings:
-            if why not in (NAMESAKE, SECRET):
-                causes.setdefault(path, why.replace("a withheld file", source))
-    return causes
 
 
 async def folder_for(

@@ -29,6 +29,7 @@ def with_noes(answer: CloneAnswer, other: CloneAnswer) -> CloneAnswer:
     if refused := set(other.asked).difference(map(asked_id, other.paths)):
         # Such a no is stored as a hash, and may lie in any folder. So a yes that the other lacks is asked again.
         merged.paths = [path for path in answer.paths if path in other.paths]
+        merged.private = {name: is_wide for name, is_wide in answer.private.items() if name in other.private}
         reopened = {asked_id(path) for path in answer.paths if path not in other.paths}
         merged.asked = sorted(set(answer.asked).difference(reopened) | refused)
     return merged

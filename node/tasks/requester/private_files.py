@@ -94,7 +94,7 @@ def judge(path: str, content: bytes, origin: Origin) -> Private | None:
     if origin is Origin.UNTRACKED:
         if _TEST.search(path):
             return _judge_test_file(path, content)
-        is_code = _is_source(path)
+        is_code = is_source(path)
         may_be_stray = True
     else:
         is_code = origin is Origin.BUILT or "vendor" in path.split("/")
@@ -112,11 +112,6 @@ def judge(path: str, content: bytes, origin: Origin) -> Private | None:
     return None
 
 
-def is_private_content(path: str, content: bytes) -> bool:
-    """Judge an untracked file."""
-    return judge(path, content, Origin.UNTRACKED) is not None
-
-
 def _judge_test_file(path: str, content: bytes) -> Private | None:
     """Judge a file of the tests, whose keys are made up, and whose rows, logs and archives are samples."""
     name = os.path.basename(path)
@@ -129,7 +124,8 @@ def _judge_test_file(path: str, content: bytes) -> Private | None:
     return None
 
 
-def _is_source(path: str) -> bool:
+def is_source(path: str) -> bool:
+    """Check for code, documentation or a translation, whose names and words say nothing about secrets."""
     return path.endswith(".sql") or bool(_SOURCE.search(path) or _TRANSLATION.search(path))
 
 
@@ -145,7 +141,7 @@ def _is_database(path: str, content: bytes) -> bool:
 
 def _is_untracked_private(path: str) -> bool:
     """Leave out the names that only count for an ignored file: those of code, and of editors' and agents' files."""
-    if _is_source(path):
+    if is_source(path):
         return is_home_secret(path)
     if looks_secret(path) or _PRIVATE_NAME.search(os.path.basename(path)):
         return True

@@ -158,6 +158,7 @@ class Draft:
     Attributes:
         task: The task, once it is prepared. It has a folder, and is not recorded.
         whole: The ignored files that it gets, if it gets its folder as it is.
+        private: The names of the private files that it gets in folders of ``--with``.
     """
 
     request: RunRequest
@@ -171,6 +172,7 @@ class Draft:
     task: Task | None = None
     whole: WholeFolder | None = None
     builds: Builds = field(default_factory=Builds)
+    private: tuple[str, ...] = ()
 
 
 def has_only_folder(spec: TaskSpec) -> bool:

@@ -52,10 +52,9 @@ from node.tasks.requester.choose_files import choose_ignored, extra_files_for, t
 from node.tasks.requester.clone_answer import CloneAnswer, load_answer
 from node.tasks.requester.clone_options import agreed_paths, with_answer
 from node.tasks.requester.clone_question import CloneQuestions
-from node.tasks.requester.denied_paths import denied_in_request
 from node.tasks.requester.extra_files import beyond_tree, checked_names, git_for, open_plain_folder
+from node.tasks.requester.file_consent import consent_for
 from node.tasks.requester.folder_notes import first_sent
-from node.tasks.requester.folder_search import find_untracked_copies
 from node.tasks.requester.place import own_place, start_rule, zoned_place
 from node.tasks.requester.recipients import check_recipient
 from node.tasks.requester.request import Draft, RunRequest, SubmittedTask, folder_in
@@ -185,7 +184,8 @@ class TaskSubmitter:
                 await copy_snapshot(context.folder_of(first.key), folder)
             if snapshot is not None and not request.yes:
                 sent_files = SentFiles(context, request.node, request.cluster, snapshot.repository.top)
-                await check_new_untracked(snapshot.untracked, snapshot.local, sent_files.in_trees, request.answers)
+                await check_new_untracked(snapshot.untracked, sent_files.in_trees, request.answers)
+                await consent_for(context, snapshot.repository, [request]).confirm(snapshot.private)
             await self._prepare_all([draft], snapshot)
         return draft
 
@@ -293,7 +293,10 @@ class TaskSubmitter:
             await choose_ignored(context, draft, snapshot)
         request = draft.request
         of_folder = draft.whole.files if draft.whole else draft.builds.files
-        extra_files, further, extra_notes = await extra_files_for(context, request, snapshot, folder, of_folder)
+        extra_files, further, extra_notes, private = await extra_files_for(
+            context, request, snapshot, folder, of_folder
+        )
+        draft.private = private
         auto_setup = await self._set_up(draft, snapshot, further) if snapshot else None
         if snapshot and request.detach and not self._is_linked(request.node):
             await keep_snapshot(context, folder / "sent", snapshot.git_state or snapshot.commit)
@@ -375,7 +378,7 @@ class TaskSubmitter:
         )
         request = dataclasses.replace(request, agreed_paths=tuple(path for path in present_paths if path in agreed))
         builds = await choose_builds(self._context, request, snapshot)
-        extra_files, further, _ = await extra_files_for(self._context, request, snapshot, folder, builds.files)
+        extra_files, further, _, _ = await extra_files_for(self._context, request, snapshot, folder, builds.files)
         present = dataclasses.replace(
             with_lacking(spec, builds),
             tree=snapshot.commit,
@@ -456,7 +459,11 @@ class TaskSubmitter:
             return None
         repository = await find_repository(self._context.own_git, request.cwd)
         if repository is None and request.with_paths:
-            return await open_plain_folder(self._context, request.cwd, request.with_paths)
+
+            async def list_doubtful(folder: Repository, paths: list[str]) -> set[str]:
+                return await consent_for(self._context, folder, [request]).list_doubtful(paths)
+
+            return await open_plain_folder(self._context, request.cwd, request.with_paths, list_doubtful)
         return repository
 
     async def _for_terminal(self, spec: TaskSpec, run_request: RunRequest) -> TaskSpec:
@@ -501,34 +508,21 @@ class TaskSubmitter:
                 received &= await SentFiles(self._context, one.node, one.cluster, repository.top).in_trees(paths)
             return received
 
-        async def find_copies(untracked: list[str], ignored: list[str]) -> dict[str, str]:
-            context, top, named = self._context, repository.top, []
-            for one in requests:
-                agreed, _ = agreed_paths(context, one, self._answer(repository), top)
-                named.append(set(checked_names(context, top, one.cwd or top, (*one.with_paths, *agreed))))
-            sent_to_all = set.intersection(*named)
-            if "." in sent_to_all:
-                ignored = []
-            return await find_untracked_copies(context, repository, untracked, ignored, sent_to_all)
-
         take = partial(
             take_snapshot,
             git_for(self._context, repository),
             repository,
             sent,
-            yes=run_request.yes,
             ref=run_request.ref,
             earlier=earlier,
             history=run_request.history,
             find_known=None if is_copied or len(requests) > 1 else find_known,
             find_received=find_received,
-            find_denied=partial(denied_in_request, self._context, repository, run_request),
-            find_copies=find_copies,
             keep_dirty=run_request.keep_dirty,
             with_layout=True,
             is_environment=is_environment if self._installs(run_request, repository) else None,
         )
-        snapshot = await agreed_snapshot(self._context, repository, sent, run_request.answers, take)
+        snapshot = await agreed_snapshot(consent_for(self._context, repository, requests), sent, take)
         put_newest(self._sent, repository.top, sent, REPOSITORIES_MAX)
         return snapshot
 

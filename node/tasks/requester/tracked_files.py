@@ -4,8 +4,9 @@ from __future__ import annotations
 
 import os
 import time
-from collections.abc import Callable, Hashable, Iterable
+from collections.abc import Callable, Container, Hashable, Iterable
 from contextlib import suppress
+from copy import copy
 from functools import cache, lru_cache, partial
 from pathlib import Path
 from typing import Any, TypeVar
@@ -18,6 +19,7 @@ from node.base.git.command import split_paths
 from node.base.git.repository import Repository
 from node.base.git.snapshot import LISTED_BYTES_MAX
 from node.base.system.files import read_plain
+from node.tasks.requester.clone_answer import load_answer
 from node.tasks.requester.extra_files import git_for
 from node.tasks.state.context import TaskContext
 from node.tasks.state.ignored_files import SETTLED_NS
@@ -61,12 +63,17 @@ def read_blob_id(place: str, size_bytes: int) -> str:
 
 
 class TrackedFiles:
-    """The files in git's index, given the function that runs git with some arguments and input."""
+    """The files in git's index, given the function that runs git with some arguments and input.
+
+    Attributes:
+        withheld: Those whose content on disk may stay here.
+    """
 
     def __init__(self, top: str, run_git: Callable[[list[str], bytes], bytes]) -> None:
         self._top = top
         self._run_git = run_git
         self._has_value: dict[bytes, bool] = {}
+        self.withheld: Container[str] = ()
         self.ids = set()
         self.by_name: dict[str, list[str]] = {}
         for entry in split_paths(run_git(["ls-files", "-z", "--stage", "--recurse-submodules"], b"")):
@@ -79,7 +86,7 @@ class TrackedFiles:
 
     def has_copy(self, path: str, state: os.stat_result, *, by_any_name: bool) -> bool:
         """Check for a tracked file with the same content. The index lacks edits, so a namesake on disk counts too."""
-        namesakes = self.by_name.get(os.path.basename(path), [])
+        namesakes = [other for other in self.by_name.get(os.path.basename(path), ()) if other not in self.withheld]
         if not (namesakes or by_any_name):
             return False
         own_id = read_once(read_blob_id, f"{self._top}/{path}", state)
@@ -102,9 +109,12 @@ class TrackedFiles:
         return {value for value in values if not self._has_value.get(value)}
 
 
-def tracked_lister(context: TaskContext, repository: Repository) -> Callable[[], TrackedFiles]:
+def tracked_lister(
+    context: TaskContext, repository: Repository, withheld: Iterable[str] = ()
+) -> Callable[[], TrackedFiles]:
     """Return the function by which a thread lists the tracked files. Git is asked only if the index has changed."""
     run = partial(git_for(context, repository).run, cwd=repository.top, stdout_bytes_max=LISTED_BYTES_MAX)
+    staying = {*withheld, *load_answer(context.store, repository).withheld}
 
     def run_git(args: list[str], feed: bytes) -> bytes:
         with suppress(MeshError):  # As with a damaged submodule. Then more is withheld, and nothing more is sent.
@@ -120,6 +130,8 @@ def tracked_lister(context: TaskContext, repository: Repository) -> Callable[[],
         tracked = _last.get(key) or TrackedFiles(str(repository.top), run_git)
         _last.clear()
         _last[key] = tracked
+        tracked = copy(tracked)
+        tracked.withheld = staying
         return tracked
 
     return list_tracked

@@ -6,30 +6,29 @@ from collections.abc import Awaitable, Callable, Iterable
 from pathlib import Path
 
 from mesh.base.ports import Member
-from node.base.git.repository import Repository
 from node.base.git.snapshot import Snapshot
 from node.base.git.untracked import Declined
 from node.base.operations.questions import Answers, Question
 from node.base.peers.machine_names import title
 from node.base.system.remove import remove_folder
-from node.tasks.requester.clone_answer import after_no, changing_answer, load_answer
+from node.tasks.requester.clone_answer import after_no, changing_answer
+from node.tasks.requester.file_consent import FileConsent
 from node.tasks.state.context import TaskContext
 
 
-async def agreed_snapshot(
-    context: TaskContext, repository: Repository, sent: Path, answers: Answers, take: Callable[..., Awaitable[Snapshot]]
-) -> Snapshot:
+async def agreed_snapshot(consent: FileConsent, sent: Path, take: Callable[..., Awaitable[Snapshot]]) -> Snapshot:
     """Call ``take_snapshot``, with its other arguments in ``take``, without the files that have a no or get one now."""
+    answers = consent.answers
     while True:
-        withheld = load_answer(context.store, repository).withheld
+        withheld = consent.list_declined()
         try:
-            return await take(declined=withheld, answers=answers)
+            return await take(yes=consent.yes, declined=withheld, choose=consent.choose_tree, answers=answers)
         except Declined as declined:
-            if set(declined.paths) <= set(withheld) or not answers.may_store:
+            if set(declined.paths) <= {*withheld, *consent.named} or not answers.may_store:
                 raise
-            async with changing_answer(context, repository) as answer:
+            async with changing_answer(consent.context, consent.repository) as answer:
                 answer.declined += declined.paths
-            await answers.tell(await after_no(context, repository, declined.paths))
+            await answers.tell(await after_no(consent.context, consent.repository, declined.paths))
             await remove_folder(sent)
 
 

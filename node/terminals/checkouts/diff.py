@@ -8,13 +8,14 @@ from __future__ import annotations
 import os
 import re
 from collections.abc import Awaitable, Callable, Iterable
+from itertools import islice
 from pathlib import Path
 
 import trio
 
 from node.base.git.command import GitFailed
-from node.base.git.untracked import looks_secret
 from node.base.projects.work_tree import WorkTree
+from node.tasks.requester.find_private import is_private_file
 from node.terminals.checkouts.private_repository import CheckoutGit, PrivateRepository
 
 _FILE_START = re.compile(rb"^(?=diff --git )", re.MULTILINE)
@@ -97,7 +98,7 @@ def cut_diff(diff: bytes, bytes_max: int) -> tuple[str, bool]:
 
 
 async def read_diff(git: CheckoutGit, tree: WorkTree, base: str, withheld: set[bytes]) -> tuple[bytes, int]:
-    """Compare a checkout's files with a commit or HEAD; also untracked ones, unless they are named like secrets.
+    """Compare a checkout's files with a commit or HEAD; also untracked ones, unless they are private.
 
     Without ``base``, files that are about to become ignored are left out, and added to ``withheld``.
 
@@ -109,11 +110,8 @@ async def read_diff(git: CheckoutGit, tree: WorkTree, base: str, withheld: set[b
     """
     async with git.open_private(tree) as private:
         untracked = await private.paths("ls-files", "-o", "-z", "--exclude-standard")
-        shown = [
-            name
-            for name in untracked[: 10 * UNTRACKED_MAX]
-            if not name.endswith(b"/") and not looks_secret(os.fsdecode(name))
-        ][:UNTRACKED_MAX]
+        files = [name for name in untracked[: 10 * UNTRACKED_MAX] if not name.endswith(b"/")]
+        shown = await trio.to_thread.run_sync(_without_private, tree.top, files)
         if shown:
             await private.run(
                 "--literal-pathspecs",
@@ -132,3 +130,9 @@ async def read_diff(git: CheckoutGit, tree: WorkTree, base: str, withheld: set[b
         # The diff of a copy is what `apply` would take, so it stays whole.
         diff = await (read("-M") if base else without_ignored(private, read, withheld))
         return diff, len(untracked) - len(shown)
+
+
+def _without_private(top: str, names: list[bytes]) -> list[bytes]:
+    """Return the first files that the diff may show. It blocks."""
+    public = (name for name in names if not is_private_file(top, os.fsdecode(name)))
+    return list(islice(public, UNTRACKED_MAX))

@@ -29,12 +29,13 @@ from node.base.projects.work_tree import WorkTree
 from node.sessions.status.summary import SessionBody
 from node.sessions.transcripts import store
 from node.tasks.agent.denials import agent_lines, bounded, machine_lines, origin_at, received_lines
-from node.tasks.requester.clone_answer import load_answer
 from node.tasks.requester.denied_paths import Denial, find_denied
-from node.tasks.requester.folder_search import find_untracked_copies
+from node.tasks.requester.file_consent import FileConsent, member_or_me
+from node.tasks.requester.private_files import is_log
 from node.tasks.requester.received_objects import copy_missing
 from node.tasks.requester.recipients import check_recipient
 from node.tasks.requester.send_pack import write_pack
+from node.tasks.requester.tree_consent import agreed_snapshot
 from node.terminals.checkouts.copied_from import source_identity
 from node.terminals.host.drafts_and_background import find_unfinished
 from node.terminals.move import state
@@ -230,8 +231,6 @@ class Source:
         if repository is None:
             return None
         tasks = self.context.tasks
-        declined = load_answer(tasks.store, repository).withheld
-        copies = partial(find_untracked_copies, tasks, repository)
         travelled = await list_travelled(tasks, repository, record.session, record.snapshots)
 
         def denied(paths: list[str]) -> dict[str, Denial]:
@@ -239,16 +238,12 @@ class Source:
             new = [path for path in paths if path not in travelled]
             return find_denied(tasks, repository, [os.fsdecode(record.folder)], new, [record.agent])
 
+        target = member_or_me(tasks, NodeId(order.target))
+        logs = set(filter(is_log, travelled))
+        consent = FileConsent(tasks, repository, [target], yes=order.yes, named=logs, find_denied=denied)
+        take = partial(take_snapshot, tasks.own_git, repository, scratch / "sent")
         try:
-            return await take_snapshot(
-                tasks.own_git,
-                repository,
-                scratch / "sent",
-                yes=order.yes,
-                declined=declined,
-                find_denied=denied,
-                find_copies=copies,
-            )
+            return await agreed_snapshot(consent, scratch / "sent", take)
         except Refused as refused:
             raise _reworded(refused) from None
 

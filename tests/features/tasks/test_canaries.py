@@ -5,11 +5,14 @@ from __future__ import annotations
 import gzip
 import os
 import random
+import sqlite3
 from collections.abc import Iterator
+from contextlib import closing
 from pathlib import Path
 
 import pytest
 
+from node.base.git.untracked import UNTRACKED_BYTES_MAX
 from node.tasks.requester import mover
 from node.tasks.space import declined
 from tests.effort import soak_only
@@ -17,7 +20,7 @@ from tests.fakes.trees import write
 from tests.features.fleet import open_network
 from tests.features.tasks.test_chosen_files import AGENT, has_trace
 from tests.features.tasks.test_whole_folder import Person, person
-from tests.process.nodes import Node, until
+from tests.process.nodes import Node, git, until
 from tests.unit.node.tasks.requester.test_whole_folder_choice import put, tarred, zipped
 
 __all__ = ["person"]
@@ -110,6 +113,60 @@ def test_no_form_of_a_withheld_file_goes_however_it_is_edited(person: Person, se
     assert not has_trace(person.mini, "Walrus7Tusk")
 
 
+@SEEDS
+def test_no_file_without_a_commit_goes_against_its_answer(person: Person, fleet: tuple[Node, ...], seed: int):
+    laptop, chance = person.laptop, random.Random(f"uncommitted {seed}")
+    top = person.project(f"uncommitted-{seed}", {"hidden.ini": "", ".gitattributes": "*.yml filter=crypt"}, ".env out")
+    names = ("dump", "database", "key", "log", "decrypted", "hidden", "ignored", "sibling", "inner", "agreed")
+    marks = {name: canary(chance) for name in names}
+    git(laptop, top, "config", "filter.crypt.clean", "tr 0-9a-z a-z0-9")
+    write(top, {"prod.yml": f"name: {marks['decrypted']}\n"})
+    git(laptop, top, "add", "prod.yml")
+    git(laptop, top, "commit", "-qm", "encrypted")
+    git(laptop, top, "update-index", chance.choice(["--skip-worktree", "--assume-unchanged"]), "hidden.ini")
+    folder, shared = chance.choice(["", "notes/", "src/deep/"]), f"../shared-files-{seed}"
+    files = {
+        f"{folder}monday.sql": f"INSERT INTO people VALUES (1, '{marks['dump']}');",
+        f"{folder}shop-412.json": f'{{"private_key": "-----BEGIN PRIVATE KEY-----\\n{marks["key"]}"}}',
+        f"{folder}debug.log": marks["log"],
+        "hidden.ini": f"name = {marks['hidden']}\n",
+        ".env": f"THEME={marks['ignored']}\n",
+        "out/inner/id_rsa": marks["inner"],
+        "out/plain.js": "plain",
+        f"{shared}/.env": f"A={marks['sibling']}\n",
+        f"{shared}/lib.py": "plain",
+    }
+    for source in ("decrypted", "hidden", "ignored"):
+        files[chance.choice([f"{folder}about-{source}", f"out/{source}.js"])] = f"it is '{marks[source]}'"
+    write(top, files)
+    with closing(sqlite3.connect(top / "customers")) as database, database:
+        database.execute("CREATE TABLE people AS SELECT ?", [marks["database"]])
+    folders = ("--with", "out", "--with", shared)
+    lister = f"cat out/plain.js {shared}/lib.py"
+
+    person.is_typing = False
+    assert "hivemesh" in person.sh(top, lister, *folders, code=125).err.partition("add --yes")[2]
+    person.is_typing = True
+    assert person.sh(top, lister, *folders).out == "plainplain"
+    write(top, {"agreed.sql": f"INSERT INTO people VALUES (2, '{marks['agreed']}');"})
+    person.answers = ["y\n"]
+    assert marks["agreed"] in person.sh(top, "cat agreed.sql").out
+    assert "agreed.sql" in person.questions[0]
+
+    person.is_typing = False
+    assert person.sh(top, lister, *folders, "--yes").out == "plainplain"
+    assert "plain" in delegate(person, top, "delegate", "mini", "--agent", "claude", *folders, "read")
+    assert [name for name, mark in marks.items() if has_trace(person.mini, mark)] == ["agreed"]
+
+    laptop.run("machine", "trust", "tower", "--must-ask", "yes")
+    try:
+        laptop.run("run", "any", "--all", "--yes", "--", "true", cwd=top, timeout_s=60)
+        laptop.run("run", "tower", "--yes", "--", "true", cwd=top, code=125)
+        assert not has_trace(fleet[2], marks["agreed"])
+    finally:
+        laptop.run("machine", "trust", "tower", "--must-ask", "no")
+
+
 def test_a_yes_to_a_build_is_for_its_values_and_for_commands(person: Person):
     first, second = map(canary, [random.Random("yes")] * 2)
     top = person.project("yes", {"a.ts": ""}, ".env dist")
@@ -140,7 +197,8 @@ def test_a_task_moves_with_no_file_that_has_a_no_or_a_yes_for_one_machine(person
     laptop, (key, rows) = person.laptop, map(canary, [random.Random("move")] * 2)
     with_key, with_rows = (person.project(name, {"a.ts": ""}, "data") for name in ("key", "rows"))
     person.sh(with_key)
-    write(with_key, {"deploy.pem": key})
+    write(with_key, {"large": key})
+    os.truncate(with_key / "large", UNTRACKED_BYTES_MAX + 1)
     write(with_rows, {"data/rows": rows})
     blockers = {name: occupy(laptop, name) for name in ("mini", "tower")}
     person.answers = ["y\n"]

@@ -77,9 +77,9 @@ def test_a_new_file_is_named_is_listed_and_after_a_no_leaves_no_trace(person: Pe
     assert has_trace(laptop, "Walrus7Tusk")
 
     until("the workspace is put back", lambda: not list(mini.home.glob(f"tasks/*/{WORKSPACE}")))
-    ran = decline(person, top, "README.md", "./data/payroll", "", script="ls data; cat out/model data/a")
+    ran = decline(person, top, "MISSING.md", "./data/payroll", "", script="ls data; cat out/model data/a")
     assert ran.out.split() == ["a", "many", "model", "changed"], "what runs wrote stays"
-    assert "README.md is no ignored or untracked path" in ran.err
+    assert "MISSING.md is no file or folder" in ran.err
     assert "deleted the stored copies on all machines" in ran.err
     assert not has_trace(mini, "Walrus7Tusk")
     assert not has_trace(laptop, "Walrus7Tusk")
@@ -101,7 +101,7 @@ def test_an_untracked_copy_of_a_withheld_file_needs_its_own_yes(person: Person):
     write(top, {"backup": env, "new/pay": "Gannet,5\n", "notes": "it is Puffin77aa88bb99", "plain": "plain"})
     person.is_typing = False
     said = person.sh(top, code=125).err
-    assert "backup (copy of .env), new/pay (copy of private/pay.csv), notes (has a value of .env)" in said
+    assert "backup, new/pay (copy of private/pay.csv), notes (has a value of .env)" in said
     person.is_typing = True
     ran = person.sh(top, "cat plain")
     assert (ran.out, "sent from now on" in ran.err) == ("plain", False)

@@ -43,7 +43,7 @@ def test_a_script_stops_until_somebody_answers_and_then_obeys(person: Person):
     ]
     assert listed(person, top, "--yes") == [".env", "data/a"]
     assert [person.sh(top).err for _ in range(2)] == ["not sent: data/b (as you chose)\n"] * 2
-    assert "is no ignored or untracked path" in laptop.run("task", "files", "--keep", "a.txt", cwd=top, code=2).err
+    assert "is no file or folder" in laptop.run("task", "files", "--keep", "gone.txt", cwd=top, code=2).err
     laptop.run("task", "files", "--ignored", "no", cwd=top)
     assert listed(person, top, "--send-ignored", "--yes") == []
 

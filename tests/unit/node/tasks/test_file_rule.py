@@ -5,8 +5,6 @@ from __future__ import annotations
 from dataclasses import replace
 from itertools import product
 
-import pytest
-
 from mesh.base.errors import Refused
 from mesh.base.names import base32
 from node.base.operations.questions import YES, Answer, Answers, Question
@@ -42,13 +40,6 @@ def test_a_yes_to_everything_reaches_only_its_kind_of_task_on_lasting_machines()
     assert sent(replace(answer, kept=["data", "a/b"], declined=[".env"])) == set()
     assert sent(CloneAnswer(agents_folder=everywhere)) == set()
     assert sent(CloneAnswer()) == set()
-
-
-@pytest.mark.parametrize("use", Use)
-def test_a_no_to_an_untracked_file_holds_for_every_task(use: Use):
-    answer = CloneAnswer(declined=["keys"])
-    verdicts = [goes(answer, path, Kind.UNTRACKED, use, MACHINES["stranger"]) for path in ("keys", "keys/a", "keys2")]
-    assert verdicts == [False, False, True]
 
 
 def test_an_answer_counts_only_for_its_question_and_from_a_caller_that_may_give_it():

@@ -66,11 +66,11 @@ async def find(folder: Path) -> Repository:
     return found
 
 
-async def snap(folder: Path, *, yes: bool = False, ref: str = "") -> Snapshot:
+async def snap(folder: Path, *, yes: bool = False, **options) -> Snapshot:
     place = folder.parent / f"out-{folder.name}"
     shutil.rmtree(place, ignore_errors=True)
     place.mkdir()
-    return await take_snapshot(own_git(folder.parent), await find(folder), place / "sent", yes=yes, ref=ref)
+    return await take_snapshot(own_git(folder.parent), await find(folder), place / "sent", yes=yes, **options)
 
 
 async def unpack(snapshot: Snapshot, into: Path) -> dict[str, str]:

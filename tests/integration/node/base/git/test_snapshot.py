@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import os
-import shlex
 import subprocess
 from functools import partialmethod
 from pathlib import Path
@@ -14,6 +13,7 @@ from mesh.base.errors import Refused
 from node.base.git.bare import SHARED_BYTES_MIN
 from node.base.git.command import Git, GitFailed
 from node.base.git.snapshot import explain, take_snapshot
+from node.base.git.untracked import Choice, Uncommitted
 from tests.integration.node.base.git.test_repository import find, make, own_git, sh, snap, state_of, unpack
 
 
@@ -176,28 +176,18 @@ async def test_an_edit_that_git_does_not_look_at_is_sent_and_named(tmp_path: Pat
     os.utime(folder / "filtered", ns=(past_ns, past_ns))
     sh(folder, "update-index", "--refresh")
     before = sh(folder, "ls-files", "-s", "-v")
-    snapshot = await snap(folder)
+    unrecorded = []
+
+    async def choose(files: Uncommitted) -> Choice:
+        unrecorded.extend(files.unrecorded)
+        return Choice()
+
+    snapshot = await snap(folder, choose=choose)
     assert sh(folder, "ls-files", "-s", "-v") == before
     files = await unpack(snapshot, tmp_path / "there")
     assert {name: files[name] for name in names} == {**dict.fromkeys(names, "mine"), "filtered": "committed"}
     assert (files["same"], files["gone"]) == ("1", "1"), "a file outside a sparse checkout is sent as committed"
-    [note] = snapshot.notes
-    assert "skipped" in note
-    assert "filtered" in note
-    assert "same" not in note
-
-
-async def test_a_hidden_edit_of_a_file_that_looks_secret_needs_a_yes(tmp_path: Path):
-    folder = make(tmp_path / "r", {"passwords": "none\n"})
-    sh(folder, "update-index", "--skip-worktree", "passwords")
-    await snap(folder, yes=False)
-    (folder / "passwords").write_text("canary\n")
-    with pytest.raises(Refused, match="look like secrets would be sent: passwords") as refused:
-        await snap(folder, yes=False)
-    sh(folder, *shlex.split(refused.value.hint.split("`")[1])[1:])
-    (folder / ".gitignore").write_text("passwords\n")
-    assert "passwords" not in await unpack(await snap(folder, yes=False), tmp_path / "there")
-    assert (folder / "passwords").read_text() == "canary\n"
+    assert sorted(unrecorded) == sorted(names)
 
 
 @pytest.mark.parametrize(

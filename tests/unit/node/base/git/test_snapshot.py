@@ -13,6 +13,7 @@ from node.base.git import lfs, snapshot
 from node.base.git.command import Git
 from node.base.git.repository import find_repository
 from node.base.git.snapshot import Snapshot, take_snapshot
+from node.base.git.untracked import Choice, Uncommitted
 from tests.fakes.trees import git, make_repository, write
 
 
@@ -34,7 +35,12 @@ def stored(top: Path) -> str:
 async def test_ignored_declined_and_denied_files_stay_here(top: Path):
     private = ("run.log", "new/run.log", "declined/deep/notes", "denied")
     write(top, {"new/code.py": "for everybody", **dict.fromkeys(private, "for nobody")})
-    taken = await take(top, yes=True, declined=["declined"], find_denied=lambda paths: list({"denied"} & {*paths}))
+
+    async def choose(files: Uncommitted) -> Choice:
+        assert files.untracked == ["denied", "new/code.py"]
+        return Choice({"denied": "since it is denied"})
+
+    taken = await take(top, yes=True, declined=["declined"], choose=choose)
     assert [file.path for file in taken.untracked] == ["new/code.py"]
     assert "for everybody" in stored(top)
     assert "for nobody" not in stored(top)
@@ -54,18 +60,6 @@ async def test_a_snapshot_changes_nothing_in_the_repository_and_runs_none_of_its
     assert not (top.parent / "ran").exists()
     assert git(top.parent / "sent", "show", f"{taken.commit}:main.py") == "edited"
     assert git(top.parent / "sent", "rev-list", taken.commit) == taken.commit, "no history was asked for"
-
-
-async def test_secrets_their_copies_and_hidden_edits_of_them_need_a_yes(top: Path):
-    git(top, "update-index", "--skip-worktree", ".env")
-    write(top, {".env": "KEY=mine\n", "secrets.json": "{}", "copy.txt": "KEY=mine\n", "plain.txt": ""})
-
-    async def find_copies(untracked: list[str], ignored: list[str]) -> dict[str, str]:
-        return {"copy.txt": "a copy"}
-
-    with pytest.raises(Refused) as refusal:
-        await take(top, yes=False, find_copies=find_copies)
-    assert refusal.value.message.endswith(": copy.txt (a copy), secrets.json, .env")
 
 
 async def test_too_many_untracked_files_are_refused_despite_a_yes(top: Path, monkeypatch: pytest.MonkeyPatch):

@@ -76,10 +76,10 @@ def test_limits_are_inclusive():
         assert "--yes" in refused.hint
 
 
-def test_a_refusal_names_the_secret_file_with_escapes():
-    refused = refusal([UntrackedFile("ok.txt", 1), UntrackedFile("a\n\u202e.env", 1), UntrackedFile(".env", 1)])
+def test_a_refusal_names_the_largest_file_with_escapes():
+    refused = refusal([UntrackedFile("ok.txt", 1), UntrackedFile("a\n\u202e.bin", 20_000_000)])
     assert refused is not None
-    assert ".env" in refused.message
+    assert ".bin" in refused.message
     assert "\n" not in refused.message
     assert "\u202e" not in refused.message
 

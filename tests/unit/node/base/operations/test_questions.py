@@ -44,11 +44,11 @@ def test_only_confirmations_can_be_agreed_to_unseen():
         answered(question(), "no", agreed=["as_me"])
 
 
-def test_a_no_to_a_secret_keeps_it_here():
-    files = (UntrackedFile(".env", 1),)
+def test_a_no_to_a_large_file_keeps_it_here():
+    files = (UntrackedFile("film", 20_000_000),)
     with pytest.raises(Question) as asked:
         check_untracked(files, answers=Answers(is_person=True))
     check_untracked(files, answers=answered(asked.value, "yes"))
     with pytest.raises(Declined) as declined:
         check_untracked(files, answers=answered(asked.value, "no"))
-    assert declined.value.paths == [".env"]
+    assert declined.value.paths == ["film"]

@@ -34,6 +34,8 @@ from node.coordination.roles.bindings import Binding
 from node.coordination.roles.proven_caller import Party
 from node.hooks.event import HookEvent
 from node.tasks.feature import TASKS
+from node.tasks.requester.clone_answer import CloneAnswer
+from node.tasks.requester.denied_paths import Denial
 from node.tasks.requester.request import RunRequest
 from node.tasks.state.task import REQUESTED
 from tests.fakes.desks import Desk, Later, returning
@@ -61,15 +63,19 @@ def trees(desk: Desk, monkeypatch: pytest.MonkeyPatch) -> Trees:
     top = make_repository(desk.folder / "shop", {"a.py": "one"})
     write(top, {name: name for name in ("new.py", "kept.txt", "denied.txt")})
     module = "node.coordination.handoffs.trees"
-    monkeypatch.setattr(f"{module}.load_answer", lambda *_: SimpleNamespace(withheld=("kept.txt",)))
-    monkeypatch.setattr(
-        f"{module}.find_denied", lambda _, __, ___, paths: [one for one in paths if one == "denied.txt"]
-    )
-    monkeypatch.setattr(f"{module}.find_untracked_copies", returning({}))
+    for reader in ("file_consent", "tracked_files"):
+        monkeypatch.setattr(f"node.tasks.requester.{reader}.load_answer", lambda *_: CloneAnswer(kept=["kept.txt"]))
+    monkeypatch.setattr(f"{module}.list_fleet", lambda *_: [None])
+    denial = Denial("Read(denied.txt)", binds_commands=False)
+    monkeypatch.setattr(f"{module}.find_denied", lambda *args: dict.fromkeys({"denied.txt"} & {*args[-1]}, denial))
     monkeypatch.setattr(Trees, "kept", returning(("refs/kept", "")))
     desk.watcher.listed = lambda: [SimpleNamespace(cwd=str(top), body=SimpleNamespace(session="ana"))]
     own = Git(ENVIRON, time_limit_s=30, trusted_home=False)
-    return Trees(SimpleNamespace(own_git=own, isolated_git=own, folder=desk.folder, store=None))
+    return Trees(
+        SimpleNamespace(
+            own_git=own, isolated_git=own, folder=desk.folder, store=None, signing_key=SimpleNamespace(seed=bytes(32))
+        )
+    )
 
 
 AGENT = Party("session", "node", "laptop", "codex", "ana", project="shop")
@@ -102,14 +108,8 @@ async def test_an_agent_hands_over_no_tree_of_another_project_or_from_a_read_onl
 
 
 @pytest.mark.parametrize("name", [".env", "copy.txt"])
-async def test_an_agents_yes_hands_over_no_secret_and_no_copy_of_one(
-    desk: Desk, trees: Trees, name: str, monkeypatch: pytest.MonkeyPatch
-) -> None:
-    write(desk.folder / "shop", {name: "TOKEN=one"})
-    if name == "copy.txt":
-        monkeypatch.setattr(
-            "node.coordination.handoffs.trees.find_untracked_copies", returning({name: "a copy of .env"})
-        )
+async def test_an_agents_yes_hands_over_no_secret_and_no_copy_of_one(desk: Desk, trees: Trees, name: str) -> None:
+    write(desk.folder / "shop", {name: "kept.txt" if name == "copy.txt" else "TOKEN=one"})
     with pytest.raises(Refused) as refused:
         await hand_over(desk, trees, desk.call(AGENT))
     assert refused.value.reason == "untracked"

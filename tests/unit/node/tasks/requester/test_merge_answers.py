@@ -65,5 +65,11 @@ def test_every_no_wins_and_no_yes_is_added():
         assert decisions(with_noes(answer, answer)) == decisions(with_noes(answer, CloneAnswer())) == decisions(answer)
 
 
+def test_a_yes_to_a_private_file_of_the_tree_does_not_outlast_a_no_that_may_concern_it():
+    answer = CloneAnswer(private={"data/.env": False})
+    assert with_noes(answer, CloneAnswer()).private == answer.private
+    assert with_noes(answer, CloneAnswer(asked=[asked_id("data/.env")])).private == {}
+
+
 def test_a_new_field_of_the_answer_needs_its_rule_in_the_merge():
-    assert len(dataclasses.fields(CloneAnswer)) == 14
+    assert len(dataclasses.fields(CloneAnswer)) == 15

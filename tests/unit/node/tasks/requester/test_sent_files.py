@@ -10,6 +10,7 @@ import pytest
 
 from mesh.base.errors import Refused, Usage
 from mesh.base.names import base32
+from node.base.git import untracked
 from node.base.git.command import Git
 from node.base.git.repository import find_repository
 from node.base.messages.agents import AgentReport, AgentSpec
@@ -66,21 +67,22 @@ async def test_an_untracked_copy_of_a_secret_needs_a_yes_and_a_declined_file_sta
         assert sent(desk, await desk.start(cwd=shop, yes=True)) == {"new.py"}
 
 
-async def test_a_yes_to_an_untracked_secret_counts_only_for_that_content_on_that_machine(tmp_path):
+async def test_a_yes_to_many_untracked_files_counts_only_for_that_content_on_that_machine(tmp_path, monkeypatch):
+    monkeypatch.setattr(untracked, "UNTRACKED_FILES_MAX", 0)
     shop = make_repository(tmp_path / "shop", {"a": "a"})
-    write(shop, {".env": SECRET})
+    write(shop, {"rows": "1"})
     async with open_desk(tmp_path) as desk:
         task = await desk.start(cwd=shop, yes=True)
         on_mini = SentFiles(desk.context, desk.mini.node, "", shop)
-        assert await on_mini.in_trees([".env"]) == set()
+        assert await on_mini.in_trees(["rows"]) == set()
         await desk.context.store.put(replace(task, state="done", started_ms=1))
         request = RunRequest(desk.mini.node, ["true"], cwd=shop, where=())
         [draft] = await desk.tasks.submitter.prepare_together([request])
         assert draft.task.any_machine.only == (desk.mini.node,)
-        with pytest.raises(Refused, match=r"\.env"):
+        with pytest.raises(Refused, match="rows"):
             await desk.tasks.submitter.prepare_like(replace(request, node=desk.box.node), draft)
-        write(shop, {".env": "TOKEN=another\n"})
-        assert await on_mini.in_trees([".env"]) == set()
+        write(shop, {"rows": "2"})
+        assert await on_mini.in_trees(["rows"]) == set()
 
 
 async def test_each_content_of_a_setup_script_needs_a_yes_and_so_do_installs(tmp_path):
@@ -364,15 +366,15 @@ async def test_an_untracked_secret_of_a_sibling_repository_needs_a_yes(tmp_path)
             await desk.start(cwd=shop, with_paths=("../lib",))
 
 
-async def test_a_task_does_not_move_with_a_siblings_secret_that_only_its_worker_has_got(tmp_path):
+async def test_a_task_does_not_move_with_a_siblings_secret_that_has_a_yes_for_one_task(tmp_path):
     shop = make_repository(tmp_path / "shop", IGNORE)
     write(make_repository(tmp_path / "lib", {"a": "a"}), {".env": SECRET})
     async with open_desk(tmp_path) as desk:
         start = partial(desk.start, cwd=shop, with_paths=("../lib",), where=())
         agreed = await start(yes=True)
         assert agreed.any_machine.only is None
-        await desk.context.store.put(replace(agreed, state="done", started_ms=1))
-        assert (await start()).any_machine.only == (desk.mini.node,)
+        once = Answers(agreed=["untracked"], is_person=True)
+        assert (await start(answers=once)).any_machine.only == (desk.mini.node,)
 
 
 async def test_a_stored_file_with_a_value_of_one_that_was_declined_since_is_not_sent(tmp_path):

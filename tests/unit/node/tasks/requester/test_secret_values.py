@@ -2,7 +2,7 @@
 
 import pytest
 
-from node.tasks.apply.secret_values import find_secret_values
+from node.tasks.requester.secret_values import find_secret_values
 
 PLAIN = b"""DB_HOST=localhost:5432
 DATABASE_URL=postgres://postgres:postgres@localhost:5432/shop_development

@@ -1,0 +1,243 @@
+"""A file whose content is in no commit goes only as far as an answer covers it."""
+
+from __future__ import annotations
+
+import json
+import shlex
+from dataclasses import replace
+from functools import partial
+from pathlib import Path
+
+import pytest
+
+from mesh.base.errors import Refused
+from node.base.messages.agents import AgentSpec
+from node.base.operations.questions import CHOOSE, NO, YES, Answer, Answers, Question
+from node.tasks.requester.change_answer import show_or_change
+from node.tasks.requester.clone_answer import CloneAnswer, asked_id
+from node.tasks.requester.declined_files import check_files
+from node.tasks.requester.file_rule import has_yes
+from node.tasks.requester.request import RunRequest
+from node.tasks.state.task import Task
+from tests.fakes.clone_answer import answer_clone
+from tests.fakes.desk import Desk, call, open_desk, refused
+from tests.fakes.private_project import CANARY, make_private
+from tests.fakes.trees import git, make_repository, write
+from tests.unit.node.tasks.requester.test_sent_files import IGNORE, SECRET, sent
+from tests.unit.node.tasks.test_file_rule import MACHINES
+
+PERSON = Answers(is_person=True, asks=True)
+DUMP = "INSERT INTO people VALUES (1, 'ana');"
+
+
+async def answering(desk: Desk, answer: Answer, reason: str = "untracked", **fields: object) -> tuple[Task, Question]:
+    """Start a task as a person who answers one kind of question so, and all others with no."""
+    given: dict[str, Answer] = {}
+    asked = []
+    while True:
+        try:
+            task = await desk.start(answers=replace(PERSON, given=given), **fields)
+        except Question as question:
+            given[question.question["digest"]] = answer if question.reason == reason else Answer(NO)
+            asked += [question] if question.reason == reason else []
+        else:
+            [only] = asked
+            return task, only
+
+
+async def files(desk: Desk, folder: Path, **paths: list[str]) -> None:
+    await show_or_change(desk.context, call("task.files", **paths), folder)
+
+
+def objects(desk: Desk, task: Task) -> str:
+    """Return all that a task's tree and state have and HEAD has not."""
+    repo = desk.folder(task) / "sent"
+    tops = filter(None, (task.spec.tree, task.spec.git_state))
+    ids = git(repo, "rev-list", "--objects", "--no-object-names", *tops).split()
+    return git(repo, "show", *(name for name in ids if git(repo, "cat-file", "-t", name) == "blob"))
+
+
+async def test_a_script_stops_at_a_private_file_and_each_flag_of_the_hint_answers(tmp_path):
+    shop = make_repository(tmp_path / "shop", {**IGNORE, "src/a.py": ""})
+    write(shop, {"my rows.sql": DUMP, "new.py": "pass"})
+    async with open_desk(tmp_path) as desk:
+        with pytest.raises(Refused, match=r"may be private: my rows\.sql$") as stop:
+            await desk.start(cwd=shop / "src")
+        assert "--yes" in stop.value.hint
+        assert "my rows.sql" in sent(desk, await desk.start(cwd=shop, yes=True))
+        assert "my rows.sql" in sent(desk, await desk.start(cwd=shop, with_paths=("my rows.sql",)))
+        with refused("untracked"):
+            await desk.start(cwd=shop)
+        await files(desk, shop / "src", keep=shlex.split(stop.value.hint.partition("--keep")[2]))
+        assert sent(desk, await desk.start(cwd=shop, yes=True)) == {"src/a.py", "new.py"}
+        await files(desk, shop, send=["my rows.sql"])
+        assert "my rows.sql" in sent(desk, await desk.start(cwd=shop))
+
+
+async def test_a_new_log_is_named_and_stops_nothing(tmp_path):
+    shop = make_repository(tmp_path / "shop", IGNORE)
+    write(shop, {"debug.log": "started", "data/debug.log": "started", "data/a": "a"})
+    async with open_desk(tmp_path) as desk:
+        begun = await desk.tasks.start(RunRequest(desk.mini.node, ["true"], cwd=shop, with_paths=("data",)))
+        assert sent(desk, begun.task) == {"data/a"}
+        assert [note.rpartition(": ")[2] for note in begun.notes] == ["debug.log", "data/debug.log"]
+
+
+async def test_a_yes_lasts_for_the_chosen_files_on_own_machines_only(tmp_path):
+    shop = make_repository(tmp_path / "shop", IGNORE)
+    write(shop, {"a.sql": DUMP, "b.sql": DUMP + " "})
+    async with open_desk(tmp_path) as desk:
+        task, _ = await answering(desk, Answer(CHOOSE, ["a.sql"]), cwd=shop)
+        assert sent(desk, task) == {"a.sql"}
+        write(shop, {"a.sql": DUMP * 2})
+        task = await desk.start(cwd=shop, where=())
+        assert sent(desk, task) == {"a.sql"}
+        assert set(task.any_machine.only) == {desk.mini.node, desk.box.node}
+        for _ in range(2):
+            task, question = await answering(desk, Answer(YES), cwd=shop, node=desk.bens.node)
+            assert question.question["text"].endswith("Send it this time?")
+
+
+def test_a_yes_reaches_workers_only_if_its_question_named_them():
+    answer = CloneAnswer(private={"own": False, "workers": True})
+    reached = {
+        name: {key for key in MACHINES if has_yes(answer, name, MACHINES[key])} for name in (*answer.private, "x")
+    }
+    assert reached == {"own": {"mini", "tower"}, "workers": {"mini", "tower", "worker", "ephemeral"}, "x": set()}
+
+
+async def test_a_yes_that_showed_no_question_is_not_stored_and_covers_no_other_machine(tmp_path):
+    shop = make_repository(tmp_path / "shop", IGNORE)
+    write(shop, {"a.sql": DUMP})
+    async with open_desk(tmp_path) as desk:
+        unseen = Answers(agreed=["untracked"], is_person=True)
+        request = RunRequest(desk.mini.node, ["true"], cwd=shop, where=(), answers=unseen)
+        [draft] = await desk.tasks.submitter.prepare_together([request])
+        assert draft.task.any_machine.only == (desk.mini.node,)
+        with refused("untracked"):
+            await desk.tasks.submitter.prepare_like(replace(request, node=desk.box.node, answers=Answers()), draft)
+
+
+async def test_after_a_no_the_committed_version_of_a_decrypted_or_hidden_file_goes(tmp_path):
+    shop = make_repository(tmp_path / "shop", IGNORE)
+    make_private(shop)
+    git(shop, "checkout", "unfinished.py")
+    (shop / "notes.txt").unlink()
+    write(shop, {"private/new.csv": f"{CANARY} of a new file", "old/pay.csv": (shop / "private/pay.csv").read_text()})
+    git(shop, "rm", "-qf", "library")
+    async with open_desk(tmp_path) as desk:
+        task, question = await answering(desk, Answer(NO), cwd=shop, keep_dirty=True)
+        asked = {row["path"] for row in question.question["paths"]}
+        assert asked == {"assumed.ini", "skipped.ini", "private/pay.csv", "private/new.csv", "old/pay.csv"}
+        assert CANARY not in objects(desk, task)
+        for path in ("assumed.ini", "skipped.ini", "private/pay.csv"):
+            stored = git(desk.folder(task) / "sent", "rev-parse", f"{task.spec.tree}:{path}")
+            assert stored == git(shop, "rev-parse", f"HEAD:{path}")
+        await check_files(desk.context, task, task.worker)
+        again = await desk.tasks.start(RunRequest(desk.mini.node, ["true"], cwd=shop))
+        assert "sent as committed, as you chose: assumed.ini, private/pay.csv, skipped.ini" in again.notes
+
+
+async def test_a_no_to_a_tracked_file_reaches_its_staged_edit_and_a_waiting_task(tmp_path):
+    shop = make_repository(tmp_path / "shop", {**IGNORE, "config/a.yml": "plain", "config/b.yml": "plain"})
+    write(shop, {"config/a.yml": f"{CANARY} staged", "config/added.yml": f"{CANARY} added"})
+    git(shop, "add", "-A")
+    write(shop, {"config/a.yml": f"{CANARY} edited", "config/b.yml": "an ordinary edit"})
+    async with open_desk(tmp_path) as desk:
+        waiting = await desk.start(cwd=shop, keep_dirty=True)
+        assert f"{CANARY} staged" in objects(desk, waiting)
+        await answer_clone(desk.context, shop, kept=["config", "config/a.yml", "config/added.yml"])
+        with refused("declined"):
+            await check_files(desk.context, waiting, waiting.worker)
+        found = objects(desk, await desk.start(cwd=shop, keep_dirty=True))
+        assert CANARY not in found
+        assert "an ordinary edit" in found, "a no to a folder leaves its tracked files alone"
+
+
+async def test_the_files_in_a_folder_of_with_are_judged(tmp_path):
+    shop = make_repository(tmp_path / "shop", IGNORE)
+    write(shop, {".env": SECRET, "dist/a.js": f"// {SECRET}", "dist/b.js": "b", "data/pg/PG_VERSION": "15"})
+    write(shop, {"data/pg/base/1": "rows", "local/secrets/a": "named"})
+    write(tmp_path, {"shared/.env": "A=1", "shared/lib.py": "pass"})
+    names = ("dist", "data", "../shared", "local/secrets")
+    async with open_desk(tmp_path) as desk:
+        waiting = await desk.start(cwd=shop, with_paths=names, yes=True)
+        task, question = await answering(desk, Answer(NO), cwd=shop, with_paths=names)
+        assert {row["path"] for row in question.question["paths"]} == {"dist/a.js", "data/pg", "../shared/.env"}
+        assert sent(desk, task) == {"dist/b.js", "local/secrets/a"}
+        stored = git(desk.context.extra_mirror_of(task).folder, "ls-tree", "-r", task.spec.extra_files.commit)
+        assert "lib.py" in stored
+        assert ".env" not in stored
+        with refused("declined"):
+            await check_files(desk.context, waiting, waiting.worker)
+        await check_files(desk.context, task, task.worker)
+
+
+async def test_a_no_to_an_ignored_file_holds_in_a_folder_of_with_despite_yes(tmp_path):
+    shop = make_repository(tmp_path / "shop", IGNORE)
+    write(shop, {"data/.env": SECRET, "data/a": "a"})
+    async with open_desk(tmp_path) as desk:
+        await answer_clone(desk.context, shop, asked=[asked_id("data/.env")])
+        assert sent(desk, await desk.start(cwd=shop, with_paths=("data",), yes=True)) == {"data/a"}
+
+
+async def test_a_yes_to_a_build_of_with_lasts_when_its_files_get_new_names(tmp_path):
+    shop = make_repository(tmp_path / "shop", IGNORE)
+    write(shop, {".env": SECRET, "dist/a1.js": f"// {SECRET}"})
+    async with open_desk(tmp_path) as desk:
+        await answering(desk, Answer(YES), cwd=shop, with_paths=("dist",))
+        (shop / "dist/a1.js").rename(shop / "dist/a2.js")
+        assert sent(desk, await desk.start(cwd=shop, with_paths=("dist",))) == {"dist/a2.js"}
+        write(shop, {"dist/id_rsa": "a key"})
+        with refused("untracked"):
+            await desk.start(cwd=shop, with_paths=("dist",))
+
+
+async def test_a_folder_without_git_is_judged_too(tmp_path):
+    folder = tmp_path / "plain"
+    write(folder, {".env": SECRET, "notes": f"see {SECRET}", "main.py": "pass"})
+    async with open_desk(tmp_path) as desk:
+        start = partial(desk.start, cwd=folder, with_paths=(".",))
+        assert sent(desk, await start(yes=True)) == {".env", "notes", "main.py"}
+        with refused("untracked"):
+            await start()
+        await files(desk, folder, keep=[".env", "notes"])
+        assert sent(desk, await start()) == {"main.py"}
+
+
+async def test_new_source_may_repeat_a_plain_setting_but_no_secret(tmp_path):
+    shop = make_repository(tmp_path / "shop", IGNORE)
+    write(shop, {".env": f"{SECRET}API=https://api.example.org/v1\n", "api.py": "URL = 'https://api.example.org/v1'"})
+    async with open_desk(tmp_path) as desk:
+        assert sent(desk, await desk.start(cwd=shop)) == {"api.py"}
+        write(shop, {"api.py": "print('8f3kd92hsl20dk39sk')"})
+        with pytest.raises(Refused, match=r"api\.py \(has a value of \.env\)"):
+            await desk.start(cwd=shop)
+
+
+async def test_a_denial_that_binds_commands_beats_every_yes(tmp_path):
+    rules = {".hivemesh/rules": "deny path=.env\ndeny path=rows.csv\ndeny path=prices.csv\n", "prices.csv": "old"}
+    shop = make_repository(tmp_path / "shop", IGNORE | rules)
+    write(shop, {".env": CANARY, "rows.csv": f"{CANARY} rows", "prices.csv": f"{CANARY} prices"})
+    async with open_desk(tmp_path) as desk:
+        await answer_clone(desk.context, shop, despite_denial={".env": True, "rows.csv": True})
+        task = await desk.start(cwd=shop, with_paths=(".env",), yes=True, agent=AgentSpec("claude", "look"))
+        assert sent(desk, task) == set(rules)
+        assert CANARY not in objects(desk, task)
+        assert {".env", "rows.csv"} < sent(desk, await desk.start(cwd=shop, with_paths=(".env",)))
+
+
+async def test_under_a_read_denial_a_file_goes_only_after_a_yes_that_names_it(tmp_path):
+    denials = json.dumps({"permissions": {"deny": ["Read(./.env)", "Read(./Cargo.lock)"]}})
+    shop = make_repository(tmp_path / "shop", {**IGNORE, ".claude/settings.json": denials, "Cargo.lock": "old"})
+    write(shop, {".env": SECRET, "Cargo.lock": "a new lock"})
+    async with open_desk(tmp_path) as desk:
+        await answer_clone(desk.context, shop, paths=[".env"])
+        fields = {"cwd": shop, "ignored": None, "agent": AgentSpec("claude", "look")}
+        task = await desk.start(yes=True, **fields)
+        assert ".env" not in sent(desk, task)
+        assert "a new lock" in objects(desk, task)
+        task, question = await answering(desk, Answer(YES), "denied", **fields)
+        assert "Read(./.env)" in question.message
+        assert ".env" in sent(desk, task)
+        assert ".env" in sent(desk, await desk.start(**fields))
