@@ -163,11 +163,7 @@ async def _apply(node: Node, jobs: FleetJobs, call: Call) -> object:
 
     async def agree(top: str, plan: MergePlan) -> None:
         await call.event({"kind": "plan", **shown(top, plan)})
-        if (
-            plan.merged
-            and plan.changes
-            and not (call.flag("yes") or call.optional_text("seen", bytes_max=64) == plan.after)
-        ):
+        if plan.needs_yes and not (call.flag("yes") or call.optional_text("seen", bytes_max=64) == plan.after):
             message = (
                 "your work tree was changed since the job started; both sides' changes can be merged without a "
                 "conflict."

@@ -69,6 +69,7 @@ def test_edit_run_look_apply_and_take_back(pair: tuple[Node, Node, Path]) -> Non
     (shop / "later.txt").write_text("later\n")
     assert laptop.ask("apply", task["task"], "--undo")["undone"] is True
     assert git(laptop, shop, "status", "--porcelain") == before + "?? later.txt\n"
+    (shop / "a.txt").write_text((shop / "a.txt").read_text().replace("line 12", "mine"))
     refused = laptop.fault("apply", task["task"], code=5, cwd=shop)
     assert (refused["reason"], "--yes" in refused["hint"]) == ("needs_yes", True)
     assert laptop.ask("--yes", "apply", task["task"])["merged"] is True

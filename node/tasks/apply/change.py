@@ -29,6 +29,7 @@ from node.base.git.repository import Repository
 from node.tasks.apply.merge import TreeMerge
 from node.tasks.apply.plan import FileChange, MergePlan, runs_later
 from node.tasks.apply.work_tree import FileChanged, FileStamp, SameFiles, WorkTree, fold_case, open_for_writing
+from node.tasks.requester.private_files import is_log
 from node.tasks.state.set_aside import copy_json, keep_only_copies
 from node.undo.loss import Loss
 from node.undo.own_writes import own_writes
@@ -186,7 +187,12 @@ async def plan_change(
         now = await merge.snapshot_tree()
         if resumed:
             now = await _with_applied_spelling(merge, repository, base, now)
-        after, conflicts = (theirs, ()) if now == base else await merge.merge(base, now, theirs)
+        start = base
+        edited: set[bytes] = set()
+        if now != base and not resumed:
+            start = await _with_own_logs(merge, base, now, theirs)
+            edited = {change.path for change in await merge.changes(start, now)}
+        after, conflicts = (theirs, ()) if now == start else await merge.merge(start, now, theirs)
         marked, conflicts = (conflicts, ()) if marks else ((), conflicts)
         changes = () if conflicts else await merge.changes(now, after)
         with WorkTree(repository.top) as tree:
@@ -220,8 +226,20 @@ async def plan_change(
         not_deleted,
         tuple(sorted(one.path for one in staying)),
         marked,
+        is_disjoint=edited.isdisjoint(change.path for change in changes),
     )
     return TreeChange(repository, merge, plan, seen)
+
+
+async def _with_own_logs(merge: TreeMerge, base: str, now: str, theirs: str) -> str:
+    """Add to a base the untracked logs that stayed here and that the work wrote anew, so that its logs replace them."""
+    logs = [
+        change for change in await merge.changes(base, now) if not change.before and is_log(os.fsdecode(change.path))
+    ]
+    if not logs:
+        return base
+    written = {change.path for change in await merge.changes(base, theirs)}
+    return await merge.without(base, [FileChange(log.path, log.after, None) for log in logs if log.path in written])
 
 
 async def _with_applied_spelling(merge: TreeMerge, repository: Repository, base: str, now: str) -> str:

@@ -143,6 +143,7 @@ class MergePlan:
             cannot show it.
         now_ignored: Files that the change takes out of git and makes it ignore, and that stay.
         marked: Files that cannot be merged, and that ``changes`` leaves as git does, with conflict markers.
+        is_disjoint: No file of ``changes`` was changed in the work tree too.
     """
 
     before: str
@@ -154,6 +155,12 @@ class MergePlan:
     not_deleted: tuple[bytes, ...] = ()
     now_ignored: tuple[bytes, ...] = ()
     marked: tuple[bytes, ...] = ()
+    is_disjoint: bool = False
+
+    @property
+    def needs_yes(self) -> bool:
+        """True if it merges both sides' changes of a file."""
+        return self.merged and bool(self.changes) and not self.is_disjoint
 
     def json(self) -> dict[str, object]:
         """Convert the plan to the JSON object that scripts rely on (docs/reference/json.md)."""
@@ -201,7 +208,7 @@ def check_plan(
         plan: Planned changes.
         task: Id of the task, for hints.
         undo: Whether the plan undoes an applied result.
-        yes: The user agrees although the work tree was changed since it was sent.
+        yes: The user agrees although a file was also changed here since it was sent.
         yes_executes: The user agrees although a program runs changed files later.
         markers: The user agrees to a merge, even with conflict markers.
 
@@ -223,7 +230,7 @@ def check_plan(
             reason="runs_later",
             hint=f"check these files first (hivemesh diff {task[:12]}), then add --yes-executes",
         )
-    if plan.merged and plan.changes and not (yes or markers):
+    if plan.needs_yes and not (yes or markers):
         raise Refused(
             "your work tree was changed since it was sent; both sides' changes can be merged without a conflict.",
             reason="needs_yes",

@@ -138,8 +138,7 @@ def test_apply_and_accept_ask_for_files_that_run_later(fleet):
     for words in (("apply",), ("accept",), ("accept", "--into", "topic")):
         assert "Makefile" in fleet.home.fault("job", *words, job, code=5)["message"]
     write(top, {"a.txt": "mine\n"})
-    assert fleet.home.fault("job", "apply", job, "--yes-executes", code=5)["reason"] == "needs_yes"
-    assert fleet.home.ask("job", "apply", job, "--yes-executes", "--yes")["runs_later"] == ["Makefile"]
+    assert fleet.home.ask("job", "apply", job, "--yes-executes")["runs_later"] == ["Makefile"]
     lines = fleet.home.run("job", "accept", job, "--into", "topic", "--yes-executes").out.splitlines()
     assert lines[1:] == ["git push -u origin topic", "gh pr create --base main --head topic --fill"]
     assert git(fleet.home, top, "status", "--porcelain").split() == ["M", "a.txt", "??", "Makefile"]

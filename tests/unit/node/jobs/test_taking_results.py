@@ -73,7 +73,7 @@ class Taking:
 
     async def _apply(self, job_branch, end, cwd, agree, **options):
         changes = [SimpleNamespace(path=b"Makefile")]
-        plan = SimpleNamespace(merged=self.is_tree_changed, changes=changes, after="tree", json=dict)
+        plan = SimpleNamespace(needs_yes=self.is_tree_changed, changes=changes, after="tree", json=dict)
         await agree(job_branch.base.top, plan)
         self.merges.append(options)
         return job_branch.base.top, plan, Written()

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import os
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
 from dataclasses import dataclass, replace
@@ -81,12 +82,27 @@ async def test_a_result_is_applied_once_and_not_undone_over_a_file_that_is_being
 
 
 async def test_a_result_is_merged_with_later_edits_only_after_a_yes_to_that_very_merge(tmp_path):
-    async with with_result(tmp_path, {"new": "by the task"}) as home:
-        write(home.top, {"a": "later"})
+    async with with_result(tmp_path, {"a": "by the task\n"}) as home:
+        (home.top / "a").chmod(0o755)
         with refused("needs_yes"):
             await home.apply(seen="another merge")
         await home.apply(yes=True)
-        assert texts(home.top) == {"a": "later", "new": "by the task"}
+        assert texts(home.top) == {"a": "by the task\n"}
+        assert os.access(home.top / "a", os.X_OK)
+
+
+async def test_an_edit_of_another_file_or_a_log_that_stayed_here_stops_no_result(tmp_path):
+    async with with_result(tmp_path, {"new": "by the task", "run.log": "of the task"}) as home:
+        write(home.top, {"a": "later", "run.log": "mine", "other.log": "mine too"})
+        await home.apply()
+        assert texts(home.top) == {
+            "a": "later",
+            "new": "by the task",
+            "run.log": "of the task",
+            "other.log": "mine too",
+        }
+        await home.apply(undo=True)
+        assert texts(home.top) == {"a": "later", "run.log": "mine", "other.log": "mine too"}
 
 
 async def test_a_git_hook_of_any_name_needs_its_own_yes(tmp_path):
