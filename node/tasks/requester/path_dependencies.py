@@ -15,9 +15,10 @@ from mesh.base.errors import MeshError
 from mesh.base.text import decode
 from node.base.config.sandbox_paths import is_below
 from node.base.git.command import Git
+from node.base.git.untracked import looks_secret
 from node.base.messages.extra_files import EXTRA_FILES_MAX, EXTRA_PATH_BYTES_MAX
 from node.base.system.files import read_plain
-from node.tasks.environment.detect import TOML_CHARS_MAX, parse_json, parse_toml
+from node.tasks.environment.detect import TOML_CHARS_MAX, parse_json, parse_toml, upwards
 from node.tasks.requester.extra_listing import Listing
 from node.tasks.requester.ignored_here import list_files
 
@@ -48,10 +49,17 @@ async def find_dependencies(git: Git, top: Path) -> dict[str, int]:
                 await listing.add(git, path)
             except (MeshError, OSError):
                 continue
-            if len(listing.files) <= left_files:
+            if len(listing.files) <= left_files and not _has_secret(listing, path):
                 offers[path] = listing.size_bytes
                 left_files -= len(listing.files)
     return offers
+
+
+def _has_secret(listing: Listing, path: str) -> bool:
+    """Check a package for a file that looks like a key, and that git does not have."""
+    if any(os.path.lexists(listing.top / folder / ".git") for folder in upwards(path)[:-2]):
+        return any(looks_secret(file.path) for file in listing.untracked)
+    return any(map(looks_secret, listing.files))
 
 
 def _dependencies(top: Path, manifests: list[str]) -> list[str]:
