@@ -16,13 +16,12 @@ import re
 from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
 from fnmatch import fnmatchcase
-from pathlib import Path, PurePosixPath
+from pathlib import PurePosixPath
 from typing import Any, Protocol
 
 from mesh.base.known_secrets import ANY_TOKEN
 from mesh.base.text import decode
 from node.base.agents.denials import ClosedPath, Pairs
-from node.base.agents.parts.plugin import read_plist
 from node.base.messages.agent_config import (
     CONFIG_FILES_MAX,
     CONFIG_NAME_BYTES_MAX,
@@ -31,6 +30,7 @@ from node.base.messages.agent_config import (
     ConfigFile,
 )
 from node.base.system.files import read_plain
+from node.base.system.plist import parse_plist
 from node.base.system.toml import parse_toml_untrusted
 
 MODEL = re.compile(r"[A-Za-z0-9][A-Za-z0-9._:/@\[\]-]{0,99}")
@@ -227,7 +227,7 @@ class Collector:
             return {}
         if not path.endswith(".plist"):
             return self._parsed(path, data)
-        values = read_plist(Path(path))
+        values = parse_plist(data)
         if not isinstance(values, dict):
             self.leave_out("the invalid", self.shown(path))
         return table(values)

@@ -29,6 +29,7 @@ from typing import Any, NamedTuple, Protocol
 from mesh.base.errors import OurFault
 from node.base.agents.parts.hook import WAKE_EXIT_CODE
 from node.base.system.files import read_plain
+from node.base.system.plist import parse_plist
 
 FILE_BYTES_MAX = 4 << 20
 """Bytes of a file in an agent's folder; a larger one is refused."""
@@ -224,16 +225,7 @@ def managed_preferences(domain: str) -> list[Path]:
 
 def read_plist(path: Path) -> Any:
     """Read a property list of macOS; None if it is missing or invalid."""
-    data = read_plain(path, FILE_BYTES_MAX, follow=True)
-    if not data:
-        return None
-    import plistlib
-    from xml.parsers.expat import ExpatError
-
-    try:
-        return plistlib.loads(data)
-    except (ValueError, ExpatError, RecursionError):
-        return None
+    return parse_plist(read_plain(path, FILE_BYTES_MAX, follow=True) or b"")
 
 
 def file_stamps(paths: Iterable[str | Path]) -> list[tuple[str, int, int, int]]:

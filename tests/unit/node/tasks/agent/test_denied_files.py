@@ -11,10 +11,18 @@ from typing import Any
 import pytest
 
 from mesh.base.errors import Refused
+from node.base.messages.terminals import TerminalSpec
 from node.hooks.gate.compiled import compile_rules
 from node.tasks.agent.denials import compile_carried
-from node.tasks.agent.denied_files import _close, _regular_files, _Rules, _with_whole_folders, closes_any_file
-from node.tasks.agent.hidden_paths import ClosedPaths
+from node.tasks.agent.denied_files import (
+    _close,
+    _regular_files,
+    _Rules,
+    _with_whole_folders,
+    close_for_successor,
+    closes_any_file,
+)
+from node.tasks.agent.hidden_paths import ClosedPaths, load_closed, store_closed
 from node.tasks.executor.spawn import _spawn_sandboxed
 from node.tasks.launcher.bwrap import Sandbox, SandboxSpec, build_launch
 from node.tasks.launcher.mounts import Bind
@@ -85,3 +93,22 @@ def test_the_profile_of_macos_denies_what_linux_covers(tmp_path: Path):
     names = {word.rpartition("/")[2]: word.partition("=")[0] for word in words}
     assert f'(deny file-read-data file-write* (subpath (param "{names["key"]}")))' in profile
     assert f'(deny file-write* (subpath (param "{names["docs"]}")))' in profile
+
+
+def test_an_agent_that_takes_over_a_copy_adds_what_its_own_sandbox_closes(tmp_path: Path):
+    profile = 'default_permissions = "a"\n[permissions.a]\nextends = ":workspace"\n'
+    (tmp_path / "tree/.codex").mkdir(parents=True)
+    (tmp_path / "tree/.codex/config.toml").write_text(f'{profile}filesystem.":workspace_roots".second = "deny"')
+    for name in ("first", "second", "open"):
+        (tmp_path / "tree" / name).touch()
+    store_closed(tmp_path, ClosedPaths(hidden=("first",)))
+    context: Any = SimpleNamespace(
+        sandbox="bwrap",
+        folder_of=lambda _: tmp_path,
+        shell=SimpleNamespace(home=f"{tmp_path}/user"),
+        environment={"HOME": f"{tmp_path}/user"},
+    )
+    spec = SimpleNamespace(agent=None, terminal=TerminalSpec("codex"), agent_config=None, folder=b"")
+    task: Any = SimpleNamespace(key=None, spec=spec)
+    close_for_successor(context, task)
+    assert load_closed(tmp_path) == ClosedPaths(hidden=("first", "second"))
