@@ -11,7 +11,7 @@ import re
 from enum import Enum, auto
 from functools import cache, partial
 
-from mesh.base.known_secrets import REGISTRY_SETTINGS, TEMPLATE_ENDINGS, is_home_secret, is_secret_name
+from mesh.base.known_secrets import REGISTRY_SETTINGS, TEMPLATE_ENDINGS, holds_login, is_home_secret, is_secret_name
 from mesh.base.secret_scan.find import Confidence, find_secrets
 from mesh.base.text import as_utf8
 from node.base.git.untracked import is_script_of_secrets, looks_secret
@@ -39,6 +39,7 @@ _TRANSLATION = re.compile(r"(?i)(^|/)(locales?|i18n|l10n|lang|translations?)/.*\
 _TEST = re.compile(
     r"(?i)(^|/)(_*(tests?|specs?|e2e|fixtures?|mocks?|snapshots)_*|testdata)/|(^|[/_.-])(test|spec)s?[_.][^/]*$"
 )
+_DATA_NAME = re.compile(r"(?i)\.?[^.]*|.*\.(txt|json|ya?ml|toml|ini|cfg|conf|properties|xml|csv|sh|local|bak|old|orig)")
 _MIGRATION = re.compile(r"(?i)migrat|schema|structure\.sql$")
 _DUMP_NAME = re.compile(r"(?i)dump|backup")
 _SQL_ROWS = re.compile(rb"(?im)^COPY [^\n]{1,2000} FROM stdin|\bVALUES\s{0,20}\(\s{0,20}[\d']")
@@ -94,6 +95,8 @@ def judge(path: str, content: bytes, origin: Origin) -> Private | None:
     if origin is Origin.UNTRACKED:
         if _TEST.search(path):
             return _judge_test_file(path, content)
+        if name == ".npmrc":  # A project's own often has only plain settings.
+            return Private.BY_CONTENT if holds_login(content) else None
         is_code = is_source(path)
         may_be_stray = True
     else:
@@ -143,7 +146,10 @@ def _is_untracked_private(path: str) -> bool:
     """Leave out the names that only count for an ignored file: those of code, and of editors' and agents' files."""
     if is_source(path):
         return is_home_secret(path)
-    if looks_secret(path) or _PRIVATE_NAME.search(os.path.basename(path)):
+    name = os.path.basename(path)
+    if is_secret_name(name) or is_home_secret(path) or _PRIVATE_NAME.search(name):
+        return True
+    if looks_secret(name) and _DATA_NAME.fullmatch(name):  # A word such as "token" also names templates and code.
         return True
     return any(os.path.basename(folder) in (*_DATA_FOLDERS, "secrets", ".secrets") for folder in parents(path))
 

@@ -37,6 +37,8 @@ PRIVATE = {
     "export.tgz": gzip.compress(b"rows"),
     "debug.log": b"started",
     ".env.backup": b"A=1",
+    ".npmrc": b"//registry.example.org/:_authToken=abc",
+    "gh-token.txt": b"abc",
     "tests/.env": b"A=1",
     "tests/data/customers": database()[0],
 }
@@ -52,6 +54,8 @@ ORDINARY = {
     "spec/fixtures/reply.json": json.dumps({"token": TOKEN}),
     "testdata/access.log": "GET /",
     "locales/hu.json": '{"password": "Jelszo123"}',
+    "templates/token_button.tmpl": "<button>",
+    ".npmrc": "engine-strict=true",
     "CLAUDE.md": "Run make.",
     ".vscode/launch.json": "{}",
     ".env.example": "PASSWORD=changeme",
