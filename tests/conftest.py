@@ -33,7 +33,13 @@ from tests.queue.plugin import HAS_PROBLEM
 from tests.queue.rooms import ROOMS, ROOT, rooms_of
 from tests.queue.runs import FOLDERS, RUNS, file_of, folder_of, list_files
 
-pytest_plugins = ["tests.queue.plugin", "tests.queue.deadline", "tests.queue.durations", "tests.guards.plugin"]
+pytest_plugins = [
+    "tests.queue.plugin",
+    "tests.queue.deadline",
+    "tests.queue.durations",
+    "tests.queue.times",
+    "tests.guards.plugin",
+]
 
 OWN_BASETEMP = pytest.StashKey[bool]()
 
