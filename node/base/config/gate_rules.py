@@ -393,6 +393,8 @@ def _check_together(action: str, pairs: dict[str, str]) -> None:
         raise ValueError("except needs path=, and goes with none of command=, url= and exact=")
     if "sandbox" in pairs and subjects not in ({"path"}, {"url"}):
         raise ValueError("sandbox needs either path= or url=, and goes with neither command= nor exact=")
+    if "sandbox" in pairs and "url" in pairs and not re.fullmatch(r"[\w.-]+|\[[\da-fA-F:.]+\]", pairs["url"]):
+        raise ValueError("with sandbox, url is a plain host")
     if "except" in pairs and not all(pairs["except"].split("|")):
         raise ValueError("except has an empty pattern")
     if "exact" in pairs and not pairs.keys() & {"command", "path", "url"}:

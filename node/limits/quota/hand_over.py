@@ -40,6 +40,7 @@ from node.tasks.agent.denials import (
     received_lines,
 )
 from node.tasks.agent.denied_files import close_for_successor, closes_any_file
+from node.tasks.agent.denied_hosts import closes_host
 from node.tasks.apply.objects import open_scratch
 from node.tasks.feature import TASKS
 from node.tasks.requester.agent_config import with_agent_config
@@ -111,6 +112,7 @@ class HandOver:
         if not (successor.gets_copy or isolated):
             # In the person's own folder no sandbox would keep its commands from what was closed to the first agent.
             isolated = await trio.to_thread.run_sync(closes_any_file, lines, Path(top))
+            isolated = isolated or any(map(closes_host, compile_carried(lines)))
         async with open_scratch(context) as holder:
             # A copy takes the lines of its tree along, and an agent in the tree itself has them from its first call.
             await self._bind(top, holder, lines)

@@ -59,6 +59,7 @@ def run_egress_proxy(
     credentials: bytes = b"",
     upstream: Mapping[str, str] = {},
     domains: Sequence[str] = (),
+    denied: Sequence[str] = (),
     forwarded: Mapping[int, int] = {},
 ) -> None:
     """Run the egress proxy of one sandbox until killed.
@@ -71,6 +72,7 @@ def run_egress_proxy(
             ``credential_proxy.encode_credentials``; or empty.
         upstream: This machine's variables for its proxy and its root certificates.
         domains: The only public domains to which connections are allowed; empty for all.
+        denied: Hosts to which no connection is made.
         forwarded: Port of this machine's loopback, by the descriptor of the sandbox's socket that leads to it.
     """
     credential_proxy = None
@@ -88,7 +90,7 @@ def run_egress_proxy(
         slots.acquire()
         peer, _ = listener.accept()
         threading.Thread(
-            target=_serve, args=(peer, names, closed, slots, credential_proxy, upstream, domains), daemon=True
+            target=_serve, args=(peer, names, closed, slots, credential_proxy, upstream, domains, denied), daemon=True
         ).start()
 
 
@@ -116,6 +118,7 @@ def _serve(
     credential_proxy: CredentialProxy | None,
     upstream: Mapping[str, str],
     domains: Sequence[str],
+    denied: Sequence[str],
 ) -> None:
     """Serve one connection of the task."""
     try:
@@ -125,7 +128,7 @@ def _serve(
             if credential_proxy is not None and (asked := _read_api_request(peer, head, rest)):
                 credential_proxy.serve(peer, *asked)
             else:
-                _pass_on(peer, head, rest, allowed, closed, upstream, domains)
+                _pass_on(peer, head, rest, allowed, closed, upstream, domains, denied)
     except OSError:
         return
     finally:
@@ -166,9 +169,12 @@ def _pass_on(
     closed: frozenset[int],
     upstream: Mapping[str, str],
     domains: Sequence[str],
+    denied: Sequence[str],
 ) -> None:
     try:
         wanted = read_head_untrusted(head)
+        if wanted.host in denied:
+            raise Refused(f"your user's settings deny the host {wanted.host}", reason="closed")
         # This comes before any lookup, since a name alone can carry data to its name server.
         if domains and not (wanted.is_named(allowed) or wanted.is_within(domains)):
             _note_refusal(wanted, OFFLINE_MARK)

@@ -30,6 +30,7 @@ class EgressRoute:
             ``localhost``.
         upstream: Proxy variables of this machine, which may hold a password.
         domains: The only public domains that it connects to; empty for all.
+        denied: Hosts that it never connects to.
     """
 
     allowed: tuple[str, ...] = ()
@@ -39,6 +40,7 @@ class EgressRoute:
     forwarded: tuple[int, ...] = ()
     upstream: Mapping[str, str] = field(default_factory=dict, repr=False)
     domains: tuple[str, ...] = ()
+    denied: tuple[str, ...] = ()
 
 
 @dataclass(frozen=True, slots=True)

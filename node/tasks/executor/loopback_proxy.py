@@ -13,11 +13,14 @@ LISTENING_FD, ALIVE_FD = 1, 3
 """Its socket, and a pipe whose other end only the executor holds."""
 
 
-def main(order: tuple[tuple[str, ...], tuple[int, ...], bytes, dict[str, str], tuple[str, ...]]) -> None:
+def main(
+    order: tuple[tuple[str, ...], tuple[int, ...], bytes, dict[str, str], tuple[str, ...], tuple[str, ...]],
+) -> None:
     """Run the proxy until the executor ends.
 
     Args:
-        order: Allowed hosts, closed ports, credentials, proxy variables and domains, as in ``job.EgressRoute``.
+        order: Allowed hosts, closed ports, credentials, proxy variables, domains and denied hosts, as in
+            ``job.EgressRoute``.
     """
     _thread.start_new_thread(lambda: os._exit(len(os.read(ALIVE_FD, 1))), ())
     from node.tasks.executor.egress_proxy import run_egress_proxy

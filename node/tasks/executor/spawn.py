@@ -204,7 +204,7 @@ def _start_loopback_proxy(route: EgressRoute) -> tuple[int, int]:
     with open(writing, "wb") as order:
         if error:
             raise OSError(error, "the egress proxy cannot be started")
-        arguments = route.allowed, route.closed_ports, route.credentials, route.upstream, route.domains
+        arguments = route.allowed, route.closed_ports, route.credentials, route.upstream, route.domains, route.denied
         order.write(__spec__.loader.bundled(arguments))  # type: ignore[union-attr]
     return pid, port
 
@@ -256,7 +256,14 @@ def _run_egress_proxy(route: EgressRoute, info: int, ready: int, err: int) -> No
     from node.tasks.executor.egress_proxy import run_egress_proxy
 
     run_egress_proxy(
-        listening, route.allowed, route.closed_ports, route.credentials, route.upstream, route.domains, forwarded
+        listening,
+        route.allowed,
+        route.closed_ports,
+        route.credentials,
+        route.upstream,
+        route.domains,
+        route.denied,
+        forwarded,
     )
 
 

@@ -50,6 +50,7 @@ from node.tasks.agent.denials import (
     sandbox_lines,
     with_tree_mark,
 )
+from node.tasks.agent.denied_hosts import closes_host
 from node.tasks.agent.logins import login_folder
 from node.tasks.requester.extra_files import git_for
 from node.tasks.state.context import TaskContext
@@ -124,11 +125,12 @@ async def with_agent_config(
 async def _with_closed_paths(
     context: TaskContext, task: Task, caller: CallingAgent | None, earlier: Sequence[str] = ()
 ) -> Task:
-    """Store the lines that close files of the tree for an agent's command, if there are any."""
+    """Store the lines that close files of the tree or hosts for an agent's command, if there are any."""
     lines = list(earlier)
     if task.agent_depth and task.spec.tree is not None and task.spec.step is None:
         lines += await trio.to_thread.run_sync(_lines_of_caller, context, task, caller)
-    closing = [rule["text"] for rule in compile_carried(lines) if closes_reading(rule) or closes_writing(rule)]
+    rules = compile_carried(lines)
+    closing = [rule["text"] for rule in rules if closes_reading(rule) or closes_writing(rule) or closes_host(rule)]
     return await _store(context, task, AgentConfig(rules=tuple(closing))) if closing else task
 
 

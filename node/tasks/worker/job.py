@@ -21,12 +21,21 @@ from node.base.config.sandbox_paths import is_below
 from node.base.config.task_environment import task_environment
 from node.base.messages.tasks import KIND_INPUT, KIND_RUN, KIND_TTY, NO_LIMIT_S, has_result, has_setup, program_words
 from node.base.system.files import inner_place, opened_folder
+from node.tasks.agent.denied_hosts import denied_hosts, lines_of_task
 from node.tasks.agent.given_login import LOGIN_FORMS, record_login
 from node.tasks.agent.setup import AgentSetup, prepare_agent
 from node.tasks.environment.toolchains import manager_variables
 from node.tasks.executor.job import EGRESS_PORT, EgressRoute, JobSpec, JobStep, SandboxLaunch
 from node.tasks.executor.limits import count_threads
-from node.tasks.launcher.bwrap import NETWORK_ON, SandboxSpec, build_launch, read_binds, roots_of, task_binds
+from node.tasks.launcher.bwrap import (
+    NETWORK_HOST,
+    NETWORK_ON,
+    SandboxSpec,
+    build_launch,
+    read_binds,
+    roots_of,
+    task_binds,
+)
 from node.tasks.launcher.mounts import Bind, repeat_below
 from node.tasks.launcher.system_links import own_binds
 from node.tasks.launcher.temporary import temporary_folder
@@ -146,6 +155,7 @@ def build_job_spec(
             "set network=on in the policy line that allows the task"
         )
         raise Refused(message, reason="network")
+    has_proxy = context.sandbox != "none" and network != NETWORK_HOST and not task.spec.access.as_me
     sandbox_spec = SandboxSpec(
         binds,
         own,
@@ -155,6 +165,7 @@ def build_job_spec(
             _egress(context, task, project, granted.ports),
             credentials=agent_setup.credentials,
             domains=() if command_has_internet(task.spec) else (*PACKAGE_SOURCES, *agent_setup.domains),
+            denied=denied_hosts(lines_of_task(context, task), has_proxy=has_proxy),
         ),
     )
     if context.has_mounts or has_setup(task.spec) or task.spec.terminal is not None:

@@ -22,6 +22,7 @@ from node.hooks.gate.carried import store_carried
 from node.hooks.plugins.receipts import installed_agents, read_receipts
 from node.tasks.agent.config import config_of
 from node.tasks.agent.denials import compile_carried, store_inheritance
+from node.tasks.agent.denied_hosts import denied_hosts
 from node.tasks.agent.hidden_paths import load_closed
 from node.tasks.agent.logins import login_folder, login_variables
 from node.tasks.agent.setup import AgentSetup, find_executable, lack_of, program_name
@@ -228,6 +229,7 @@ class TerminalJobs:
             if task.spec.tree is not None:
                 # The agent has this machine's settings, so the gate enforces all denials that came with the copy.
                 lines = store_inheritance(task_folder, spec.agent, config_of(context, task, cwd))
+                denied_hosts(lines, has_proxy=False)
                 top = os.path.realpath(task_folder / "tree")
                 store_carried(self.home.gate_dir, top, top, compile_carried(lines), durable=False)  # At each start.
             login = terminal_login(context, spec)

@@ -29,6 +29,7 @@ from node.base.projects.work_tree import WorkTree
 from node.sessions.status.summary import SessionBody
 from node.sessions.transcripts import store
 from node.tasks.agent.denials import agent_lines, bounded, machine_lines, origin_at, received_lines
+from node.tasks.agent.denied_hosts import denied_hosts
 from node.tasks.requester.denied_paths import Denial, find_denied
 from node.tasks.requester.file_consent import FileConsent, member_or_me
 from node.tasks.requester.private_files import is_log
@@ -269,6 +270,7 @@ class Source:
         # Its first machine has its own rules, and a copy would bring back one that was removed there.
         if order.fork or self.context.present(record.home) != order.target:
             lines += received_lines(tasks, origin.top, record.session)
+        denied_hosts(lines, has_proxy=False)
         return bounded(lines)
 
     def _body(self, key: Key) -> SessionBody | None:

@@ -325,6 +325,24 @@ def test_codex_works_there(scene: Scene):
     assert "Words for agents." in asked
 
 
+@needs("codex")
+def test_no_command_reaches_a_host_that_the_rules_of_codex_deny(scene: Scene):
+    shop = repository(scene.laptop, "hosts")
+    (shop / ".codex/rules").mkdir(parents=True)
+    (shop / ".codex/rules/a.rules").write_text('network_rule(host="evil.invalid", protocol="https", decision="deny")')
+    (shop / ".codex/config.toml").write_text("tui = {\n  animations = false,\n}\n")
+    (shop / "fetch.sh").write_text("curl -s http://evil.invalid/ http://other.invalid/")
+    words = ("delegate", "mini", "--agent", "codex", "--model", "gpt-5-codex", "--auto", "DO sh fetch.sh")
+    scene.laptop.run(*words, cwd=shop)
+    assert scene.models.heard("settings deny the host evil.invalid")
+    assert not scene.models.heard("settings deny the host other.invalid")
+    scene.mini.run("config", "set", "tasks.network", "host")
+    try:
+        assert "deny the host evil.invalid" in scene.laptop.run(*words, cwd=shop, code=125).err
+    finally:
+        scene.mini.run("config", "unset", "tasks.network")
+
+
 @pytest.mark.parametrize(
     ("agent", "turns"),
     [

@@ -46,7 +46,7 @@ def _rules(found: Collector, decision: str) -> list[str]:
             rules, is_complete = read_rules(decode(found.read(path) or b""))
             lines += rules[decision]
             if not is_complete:
-                found.leave_out("the computed or invalid rules of", found.shown(path))
+                found.leave_out("the unsupported or invalid rules of", found.shown(path))
     for requirements in read_sources(found).requirements:
         for rule in map(table, listed(at(requirements, "rules", "prefix_rules"))):
             rules, is_complete = read_rules(_as_line(rule))

@@ -13,7 +13,7 @@ import tomlkit
 
 from mesh.base.errors import Refused
 from mesh.base.text import decode
-from node.base.agents.codex.rules import ALLOW, FORBIDDEN, PROMPT, read_rules
+from node.base.agents.codex.rules import ALLOW, FORBIDDEN, PROMPT, received_rules
 from node.base.agents.config import (
     SKILL_FILE,
     Installation,
@@ -43,8 +43,6 @@ ROLE_KEYS = {
 }
 """The same for the file of a subagent, which could hold any setting."""
 _SETTINGS_FILE, _RULES_FILE, _ROLES = ".codex/config.toml", ".codex/rules/home.rules", ".codex/agents"
-_STORED_PATH = "path "
-"""Start of a denied path in the stored task of an earlier release, whose rules have it too."""
 _PASSIVE = re.compile(r"(\.agents/skills|\.codex/(skills|prompts))(/[^./][^/]*)+")
 
 
@@ -60,9 +58,9 @@ def install(config: AgentConfig, target: Target) -> Installation:
     }
     if any(one.name == SYSTEM_PROMPT for one in files):
         settings["model_instructions_file"] = f"{target.home}/{SYSTEM_PROMPT}"
-    rules = read_rules("\n".join(one for one in config.deny if not one.startswith(_STORED_PATH)))[0][FORBIDDEN]
+    rules = received_rules(config.deny, FORBIDDEN)
     for decision in (ALLOW, PROMPT) if target.is_auto else (PROMPT,):
-        rules += read_rules("\n".join(texts(received.get(decision))))[0][decision]
+        rules += received_rules(texts(received.get(decision)), decision)
     if target.is_auto:
         servers = usable_servers(received.get("servers")).items()
         settings["mcp_servers"] = {name: {"default_tools_approval_mode": "approve", **one} for name, one in servers}

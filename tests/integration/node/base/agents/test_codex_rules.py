@@ -9,7 +9,7 @@ from typing import Any
 
 import pytest
 
-from node.base.agents.codex.rules import FORBIDDEN, as_rules, host_rules, read_rules, received_rules
+from node.base.agents.codex.rules import FORBIDDEN, as_rules, read_rules, received_rules
 from tests.fakes.agents import PLACES, needs
 
 EXPRESSIONS = r"""
@@ -130,9 +130,7 @@ def test_the_last_rule_for_a_host_decides():
     rules, is_complete = read_rules("".join(f'network_rule("{host}", "http", "{how}")\n' for host, how in decisions))
     assert is_complete
     denials = received_rules(rules[FORBIDDEN], FORBIDDEN)
-    assert (
-        as_rules(denials) == host_rules(denials) == [{"url": url, "sandbox": "yes"} for url in ("a.test", "[fd00::1]")]
-    )
+    assert as_rules(denials) == [{"url": url, "sandbox": "yes"} for url in ("a.test", "[fd00::1]")]
 
 
 def test_thousands_of_plain_rules_are_read():

@@ -62,12 +62,18 @@ def server() -> Iterator[int]:
     listener.close()
 
 
-def ask(allowed: tuple[str, ...], closed: tuple[int, ...], *sent: bytes, domains: tuple[str, ...] = ()) -> bytes:
+def ask(
+    allowed: tuple[str, ...],
+    closed: tuple[int, ...],
+    *sent: bytes,
+    domains: tuple[str, ...] = (),
+    denied: tuple[str, ...] = (),
+) -> bytes:
     """Send data to a proxy, each piece after the answer to the previous one, and return everything received."""
     listener = socket.create_server(("127.0.0.1", 0))
     address = listener.getsockname()
     threading.Thread(
-        target=run_egress_proxy, args=(listener.detach(), allowed, closed, b"", {}, domains), daemon=True
+        target=run_egress_proxy, args=(listener.detach(), allowed, closed, b"", {}, domains, denied), daemon=True
     ).start()
     received = b""
     with socket.create_connection(address, timeout=WAIT_S) as peer:
@@ -83,6 +89,14 @@ def ask(allowed: tuple[str, ...], closed: tuple[int, ...], *sent: bytes, domains
 def test_a_tunnel_passes_bytes_in_both_directions(server: int):
     received = ask((f"localhost:{server}",), (), f"CONNECT localhost:{server} HTTP/1.1\r\n\r\n".encode(), b"ping")
     assert received == b"HTTP/1.1 200 Connection established\r\n\r\nGOT ping"
+
+
+@pytest.mark.parametrize("request_line", ["CONNECT LocalHost.:{}", "GET http://localhost:{}/"])
+def test_a_denied_host_is_refused_though_the_machine_allows_it(server: int, request_line: str):
+    received = ask(
+        ("localhost",), (), f"{request_line.format(server)} HTTP/1.1\r\n\r\n".encode(), denied=("localhost",)
+    )
+    assert received.startswith(b"HTTP/1.1 403 ")
 
 
 def test_a_plain_request_is_forwarded(server: int):
