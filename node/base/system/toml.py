@@ -45,7 +45,8 @@ def _parse_with_tomlkit(text: str) -> dict[str, Any]:
         return tomlkit.parse(text).unwrap()
     except (_TooSlow, RecursionError):
         raise ValueError("it is too large or too deeply nested") from None
-    except tomlkit.exceptions.TOMLKitError as error:
-        raise ValueError(str(error)) from None
+    except (ValueError, tomlkit.exceptions.TOMLKitError) as error:
+        # It can quote a key of any length, and ends with the place.
+        raise ValueError(" ".join(str(error).split())[-200:]) from None
     finally:
         sys.setprofile(profiler)

@@ -7,6 +7,7 @@ from collections.abc import Collection, Iterable, Mapping
 from contextlib import closing, suppress
 from functools import partial
 from pathlib import Path
+from typing import Any
 
 from mesh.base.db import Connection
 from mesh.base.errors import MeshError
@@ -105,11 +106,11 @@ def _logged_by_server(
     """Observed with Codex 0.183.0: only the server logs, and it names the connection that asked for the session."""
     if not connection.execute(_IS_WRITTEN, (created_ms,)).get:
         return None
-    requests = connection.execute(_REQUESTS, (created_ms - CONNECT_MS, created_ms)).fetchall()
+    requests: list[Any] = connection.execute(_REQUESTS, (created_ms - CONNECT_MS, created_ms)).fetchall()
     if not requests:
         return None
     last_ms, server, _ = requests[0]
-    greetings = connection.execute(_GREETINGS, (server,))
+    greetings: Iterable[Any] = connection.execute(_GREETINGS, (server,))
     _match_clients([(at_ms, _client(server, text)) for at_ms, text in greetings], starts, clients)
     asking = {_client(process, text) for at_ms, process, text in requests if last_ms - at_ms < APART_MS}
     return clients.get(asking.pop(), 0) if len(asking) == 1 else 0

@@ -37,7 +37,7 @@ _OPERATORS: dict[type, Callable[..., Any]] = {
     ast.In: lambda item, container: item in container,
     ast.NotIn: lambda item, container: item not in container,
 }
-_METHODS = {
+_METHODS: dict[type, str] = {
     str: "capitalize count endswith find format index isalnum isalpha isdigit islower isspace isupper join lower "
     "lstrip partition removeprefix removesuffix replace rfind rindex rpartition rsplit rstrip split splitlines "
     "startswith strip title upper",
@@ -45,7 +45,7 @@ _METHODS = {
     dict: "clear get items keys pop setdefault update values",
 }
 _PLAIN_FUNCTIONS = (abs, all, any, bool, chr, dict, int, len, list, max, min, ord, sorted, tuple)
-_TYPE_NAMES = {str: "string", **{kind: kind.__name__ for kind in (list, dict, tuple, int, bool, type(None))}}
+_TYPE_NAMES = {"str": "string"} | {name: name for name in ("list", "dict", "tuple", "int", "bool", "NoneType")}
 _PLACEHOLDERS = {"format": r"\{\{|\}\}|\{\w*\}|[^{}]", "%": r"%[sd%]|[^%]"}
 """What a template may consist of. Python's further forms would reach attributes, or pad without a bound."""
 
@@ -74,7 +74,7 @@ class _Interpreter:
             "zip": lambda *args: list(zip(*args, strict=False)),
             "range": self._range,
             "str": _text,
-            "type": lambda value: _TYPE_NAMES[type(value)],
+            "type": lambda value: _TYPE_NAMES[type(value).__name__],
             **functions,
         }
         return ChainMap({}, {name: partial(self._call, function) for name, function in built_in.items()})
@@ -146,7 +146,8 @@ class _Interpreter:
             case ast.Tuple(items):
                 return tuple(evaluate(item) for item in items)
             case ast.Dict(keys, values):
-                return self._call(dict, [(evaluate(k), evaluate(v)) for k, v in zip(keys, values, strict=True)])
+                pairs = zip(filter(None, keys), values, strict=True)  # Starlark has no ** here, which lacks a key.
+                return self._call(dict, [(evaluate(key), evaluate(item)) for key, item in pairs])
             case ast.ListComp(item, clauses):
                 return [self._value(item, inner) for inner in self._loop(clauses, scope.new_child())]
             case ast.DictComp(key, item, clauses):
