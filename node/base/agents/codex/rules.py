@@ -41,9 +41,10 @@ def received_rules(lines: Iterable[str], decision: str) -> list[str]:
     return [rule for line in lines for rule in read_rules(line, steps_max=0)[0][decision]]
 
 
-def _host_rules(denials: Sequence[str]) -> list[Pairs]:
+def host_rules(denials: Sequence[str]) -> list[Pairs]:
     """Translate the denials of hosts, which bind every command at home."""
-    hosts = [_first_argument(line, _HOST_START) for line in denials if line.startswith(_HOST_START)]
+    lines = received_rules(denials, FORBIDDEN)
+    hosts = [_first_argument(line, _HOST_START) for line in lines if line.startswith(_HOST_START)]
     return [{"url": f"[{host}]" if ":" in host else host, "sandbox": "yes"} for host in hosts]
 
 
@@ -53,16 +54,15 @@ def _first_argument(line: str, start: str) -> Any:
 
 def as_rules(denials: Sequence[str]) -> list[Pairs]:
     """Translate all denials; in the lines of :func:`read_rules`, each choice of words is written out."""
-    lines = received_rules(denials, FORBIDDEN)
     commands = []
-    for line in lines:
+    for line in received_rules(denials, FORBIDDEN):
         if line.startswith(_RULE_START):
             pattern = _first_argument(line, _RULE_START)
             choices = [[part] if isinstance(part, str) else part for part in pattern]
             while math.prod(map(len, choices)) > CHOICES_MAX:
                 choices.pop()
             commands += [shlex.join(words) or "*" for words in product(*choices)]
-    return [*({"command": command} for command in commands), *_host_rules(lines)]
+    return [*({"command": command} for command in commands), *host_rules(denials)]
 
 
 class _Policy:
