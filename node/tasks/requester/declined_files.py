@@ -21,6 +21,7 @@ from node.base.git.stored_files import StoredFiles, list_stored, write_stored
 from node.base.git.unpack import list_tree
 from node.base.messages.extra_files import EMPTY_MARK, TIMES, shown_path, some_paths
 from node.tasks.requester.clone_answer import CloneAnswer, load_answer
+from node.tasks.requester.extra_files import find_plain_folder, is_plain_folder
 from node.tasks.requester.file_rule import covers, waits_with_declined_option
 from node.tasks.requester.folder_search import search_folder
 from node.tasks.requester.ignored_here import list_files, list_ignored
@@ -38,10 +39,12 @@ _refusal = partial(Refused, reason=DECLINED, hint="start a new task")
 async def check_files(context: TaskContext, task: Task, worker: NodeId, *, needs_clone: bool = True) -> None:
     """Raise Refused unless the present answer lets all files of a task go to a machine."""
     extra = task.spec.extra_files
-    if not task.origin or (extra and extra.is_plain_folder):
+    if not task.origin:
         return
     repository = None
-    if needs_clone or await run_sync(os.path.lexists, task.origin):
+    if extra and extra.is_plain_folder:
+        repository = await find_plain_folder(context, Path(os.fsdecode(task.origin)))
+    elif needs_clone or await run_sync(os.path.lexists, task.origin):
         repository = await find_repository(context.own_git, Path(os.fsdecode(task.origin)))
     if repository is None:
         # The answer cannot be found without the work tree, but each no leaves a deletion that waits.
@@ -69,7 +72,9 @@ async def in_tree(context: TaskContext, task: Task, repository: Repository, path
     named, below = set(paths), ["."] if len(paths) > PATHSPECS_MAX else paths
     stored = await list_tree(context.isolated_git, sent_tree(context, task), task.spec.tree, below)
     listed = [path for path in stored if not named.isdisjoint((path, *parents(path)))]
-    tracked = await list_files(context.own_git, repository.top, "--recurse-submodules") if listed else []
+    if not listed or is_plain_folder(context, repository):
+        return sorted(listed)
+    tracked = await list_files(context.own_git, repository.top, "--recurse-submodules")
     declined = set(listed).difference(tracked)
     for path in named.intersection(listed, tracked):
         if not await _is_committed(context, repository.top / path, stored[path].partition(" ")[2]):

@@ -198,11 +198,16 @@ async def test_a_folder_without_git_is_judged_too(tmp_path):
     write(folder, {".env": SECRET, "notes": f"see {SECRET}", "main.py": "pass"})
     async with open_desk(tmp_path) as desk:
         start = partial(desk.start, cwd=folder, with_paths=(".",))
-        assert sent(desk, await start(yes=True)) == {".env", "notes", "main.py"}
+        waiting = await start(yes=True)
+        assert sent(desk, waiting) == {".env", "notes", "main.py"}
         with refused("untracked"):
             await start()
         await files(desk, folder, keep=[".env", "notes"])
-        assert sent(desk, await start()) == {"main.py"}
+        with refused("declined"):
+            await check_files(desk.context, waiting, waiting.worker)
+        task = await start()
+        assert sent(desk, task) == {"main.py"}
+        await check_files(desk.context, task, task.worker)
 
 
 async def test_new_source_may_repeat_a_plain_setting_but_no_secret(tmp_path):
