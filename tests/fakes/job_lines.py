@@ -10,6 +10,7 @@ from pathlib import Path
 from types import SimpleNamespace
 
 from node.base.git.command import Git
+from node.base.peers.rights import RightSettings
 from node.jobs.branch.base import take_base
 from node.jobs.branch.branch import JobBranch
 from node.jobs.state.actions import Inspect, Merge, MoveLine
@@ -17,6 +18,7 @@ from node.jobs.state.events import Done, Inspected, Merged
 from node.migrations.refs import take_over_refs
 from node.tasks.state.context import RefStores
 from tests.fakes.trees import ENVIRON, git
+from tests.unit.node.tasks.test_policy import member
 
 JOB = "j" * 26
 Files = dict[str, "str | bytes | Path | None"]
@@ -35,7 +37,8 @@ def make_context(folder: Path):
         folder=folder / "tasks",
         undo_dir=folder / "undo",
         environment=environ,
-        settings=SimpleNamespace(gate_dir=str(folder / "gate"), rules=(), agent_folders={}),
+        settings=SimpleNamespace(gate_dir=str(folder / "gate"), rules=(), agent_folders={}, rights=RightSettings()),
+        directory=SimpleNamespace(me=member("laptop"), members=list),
         shell=SimpleNamespace(home=str(folder)),
         entropy=os.urandom,
         signing_key=SimpleNamespace(seed=bytes(32)),
