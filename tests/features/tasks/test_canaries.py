@@ -145,9 +145,10 @@ def test_no_file_without_a_commit_goes_against_its_answer(person: Person, fleet:
     lister = f"cat out/plain.js {shared}/lib.py"
 
     person.is_typing = False
-    assert "hivemesh" in person.sh(top, lister, *folders, code=125).err.partition("add --yes")[2]
+    person.sh(top, lister, *folders, code=125)
     person.is_typing = True
     assert person.sh(top, lister, *folders).out == "plainplain"
+    assert [name for name, mark in marks.items() if has_trace(person.mini, mark)] == []
     write(top, {"agreed.sql": f"INSERT INTO people VALUES (2, '{marks['agreed']}');"})
     person.answers = ["y\n"]
     assert marks["agreed"] in person.sh(top, "cat agreed.sql").out
