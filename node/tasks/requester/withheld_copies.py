@@ -184,7 +184,8 @@ class WithheldFiles:
                     self._by_size[state.st_size].append(path)
                     self._by_name[os.path.basename(path)].append(path)
                     if self._reads_values and has_values(path, state.st_size, is_generated=path.startswith(generated)):
-                        self._values |= dict.fromkeys(read_once(read_values, place, state), path)
+                        for value in read_once(read_values, place, state):
+                            self._values.setdefault(value, path)
                 # An agent's folder may have another work tree, with the same builds.
                 elif stat.S_ISDIR(state.st_mode) and not os.path.isfile(f"{place}/.git"):
                     names = set() if (state.st_dev, state.st_ino) in seen else set(os.listdir(place))
