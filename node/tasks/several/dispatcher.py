@@ -75,9 +75,9 @@ class Series:
         if task is None or task.spec.extra_files is None:
             return
         own = task.spec.extra_files
-        # What a machine gets depends on its system.
+        # What a machine gets depends on its system, and on the private files that have a yes for it.
         system = context.platforms.get(task.worker) if own.is_whole else None
-        alike = own.paths, own.is_whole, own.has_times, system
+        alike = own.paths, own.is_whole, own.has_times, system, draft.private
         extra_files = self._extra_files.setdefault(alike, own)
         draft.task = replace(task, spec=replace(task.spec, extra_files=extra_files))
         if (mirror := context.extra_mirror_of(draft.task)) is not None:

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import json
 import shlex
+from contextlib import ExitStack
 from dataclasses import replace
 from functools import partial
 from pathlib import Path
@@ -18,6 +19,7 @@ from node.tasks.requester.clone_answer import CloneAnswer, asked_id
 from node.tasks.requester.declined_files import check_files
 from node.tasks.requester.file_rule import has_yes
 from node.tasks.requester.request import RunRequest
+from node.tasks.several.dispatcher import Series
 from node.tasks.state.task import Task
 from tests.fakes.clone_answer import answer_clone
 from tests.fakes.desk import Desk, call, open_desk, refused
@@ -246,3 +248,20 @@ async def test_under_a_read_denial_a_file_goes_only_after_a_yes_that_names_it(tm
         assert "Read(./.env)" in question.message
         assert ".env" in sent(desk, task)
         assert ".env" in sent(desk, await desk.start(**fields))
+
+
+async def test_in_a_split_run_a_machine_gets_no_private_file_by_the_yes_for_another(tmp_path):
+    shop = make_repository(tmp_path / "shop", IGNORE)
+    write(shop, {"data/rows.sql": DUMP, "data/a": "a"})
+    async with open_desk(tmp_path) as desk:
+        await answer_clone(desk.context, shop, private={"data/rows.sql": False})
+        fields = {"cwd": shop, "with_paths": ("data",)}
+        _, question = await answering(desk, Answer(NO), node=desk.bens.node, **fields)
+        answers = replace(PERSON, given={question.question["digest"]: Answer(NO)}, asks=False)
+        nodes = (desk.mini.node, desk.bens.node)
+        requests = [RunRequest(node, ["true"], answers=answers, **fields) for node in nodes]
+        with ExitStack() as kept:
+            series = Series(desk.context, desk.tasks.submitter, kept)
+            for draft in await desk.tasks.submitter.prepare_together(requests):
+                series.take(draft)
+            assert [sent(desk, draft.task) for draft in series.drafts] == [{"data/a", "data/rows.sql"}, {"data/a"}]
