@@ -167,7 +167,9 @@ class FileConsent:
         whole = set()
         for name in self.named:
             is_database = any(os.path.lexists(self.repository.top / name / mark) for mark in DATABASE_MARKS)
-            is_private = is_private_path(name, Origin.IGNORED, is_folder=True)
+            # A sibling is judged as untracked, so a word in a name such as ../design-tokens is not enough.
+            origin = Origin.UNTRACKED if name.startswith("../") else Origin.IGNORED
+            is_private = is_private_path(f"{name}/file", origin)
             if is_database or is_private or os.path.basename(name) in ("log", "logs"):
                 whole.add(name)
         return lambda path: path in self.named or not whole.isdisjoint(parents(path))

@@ -265,3 +265,12 @@ async def test_in_a_split_run_a_machine_gets_no_private_file_by_the_yes_for_anot
             for draft in await desk.tasks.submitter.prepare_together(requests):
                 series.take(draft)
             assert [sent(desk, draft.task) for draft in series.drafts] == [{"data/a", "data/rows.sql"}, {"data/a"}]
+
+
+@pytest.mark.parametrize("folder", ["../design-tokens", "../password-service"])
+async def test_a_word_in_the_name_of_a_folder_is_no_yes_to_its_private_files(tmp_path, folder):
+    shop = make_repository(tmp_path / "shop", IGNORE)
+    write(shop, {f"{folder}/.env": SECRET, f"{folder}/lib.js": "plain"})
+    async with open_desk(tmp_path) as desk:
+        with pytest.raises(Refused, match=rf"may be private: {folder}/\.env$"):
+            await desk.start(cwd=shop, with_paths=(folder,))
