@@ -202,10 +202,10 @@ class FileConsent:
 
     def _key(self, path: str, file: PrivateFile) -> str:
         """Name a file as a stored yes does."""
-        if file.is_replaceable:
+        if file.kind:
             for folder in parents(path):
                 if folder in self.named:
-                    return f"{folder}/"
+                    return f"{folder}/ ({file.kind})"
         return file.unit
 
     def _verdict(self, answer: CloneAnswer, path: str, file: PrivateFile) -> bool | None:
@@ -223,7 +223,8 @@ class FileConsent:
     async def _ask(self, files: Mapping[str, PrivateFile]) -> list[str]:
         """Ask about some private files, store the answer, and return the paths that stay here."""
         causes = {file.unit: file.cause for file in files.values()}
-        question = self._question(causes)
+        kinds = {self._key(path, file) for path, file in files.items()}.difference(causes)
+        question = self._question(causes, sorted(kinds))
         given = self.answers.require(question)
         agreed = _picked(given, causes)
         # A confirmation that is given in advance shows nobody the question, so it is for this task alone.
@@ -238,7 +239,7 @@ class FileConsent:
         """Another person's machine gets a private file only by a yes for that task."""
         return self.answers.may_store and all(member and member.mine for member in self.members)
 
-    def _question(self, causes: Mapping[str, str]) -> Question:
+    def _question(self, causes: Mapping[str, str], kinds: Sequence[str] = ()) -> Question:
         units = list(causes)
         shown = [escaped_exactly(unit) + (f" ({cause})" if cause else "") for unit, cause in causes.items()]
         them = "it" if len(units) == 1 else "them"
@@ -246,6 +247,8 @@ class FileConsent:
         if self._is_lasting():
             machines = "own machines" if all(map(takes_folder, self.members)) else "own machines and workers"
             prompt = f"Send {them} to your {machines} from now on, also for agents?"
+            if kinds:
+                prompt = f"A yes also covers later ones: {first_few(kinds, NAMED_MAX, escaped_exactly)}. {prompt}"
         top = self.repository.top
         typed = [os.path.relpath(top / unit, os.path.realpath(self.cwd or top)) for unit in units[:NAMED_MAX]]
         keep = escaped_exactly(" ".join(f"--keep {shlex.quote(path)}" for path in typed))

@@ -39,13 +39,13 @@ class PrivateFile:
         unit: The path that an answer is about: its own, or that of a database server's folder.
         cause: The reason, unless a reader can tell it from the name.
         is_log: It stays here without a question.
-        is_replaceable: A build makes such files under ever new names, so a yes is for all those in its folder.
+        kind: Set for files that a build makes under ever new names; a yes is for all of this kind in their folder.
     """
 
     unit: str
     cause: str = ""
     is_log: bool = False
-    is_replaceable: bool = False
+    kind: str = ""
 
 
 def judge_file(top: Path | str, path: str, origin: Origin) -> Private | None:
@@ -77,7 +77,8 @@ def find_private(
         if around:
             found[path] = PrivateFile(around[-1], "a database")
         elif path not in found and (reason := judge_file(top, path, origin)) and not _is_committed(top, path, tracked):
-            found[path] = PrivateFile(path, is_log=reason is Private.LOG, is_replaceable=reason is Private.ARCHIVE)
+            kind = "archives" if reason is Private.ARCHIVE else ""
+            found[path] = PrivateFile(path, is_log=reason is Private.LOG, kind=kind)
     return found
 
 
@@ -100,10 +101,11 @@ def find_copies(top: Path, origins: Mapping[str, Origin], withheld: WithheldFile
                 files[path] = state
     found: dict[str, PrivateFile] = {}
     for path, findings in withheld.search(files, ()).items():
-        for finding in findings:
-            if _gives_away(top, path, origins[path], finding):
-                cause = finding.why.replace("a withheld file", escaped_exactly(finding.source))
-                found.setdefault(path, PrivateFile(path, cause, is_replaceable=True))
+        leaks = [finding for finding in findings if _gives_away(top, path, origins[path], finding)]
+        if leaks:
+            cause = leaks[0].why.replace("a withheld file", escaped_exactly(leaks[0].source))
+            sources = ", ".join(sorted({finding.source for finding in leaks}))
+            found[path] = PrivateFile(path, cause, kind=f"copies of {sources}" if sources else UNSEARCHED)
     return found
 
 

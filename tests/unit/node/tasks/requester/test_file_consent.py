@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import gzip
 import json
 import shlex
 from contextlib import ExitStack
@@ -274,3 +275,23 @@ async def test_a_word_in_the_name_of_a_folder_is_no_yes_to_its_private_files(tmp
     async with open_desk(tmp_path) as desk:
         with pytest.raises(Refused, match=rf"may be private: {folder}/\.env$"):
             await desk.start(cwd=shop, with_paths=(folder,))
+
+
+async def test_a_yes_to_an_archive_or_a_copy_covers_only_its_like_and_the_question_says_so(tmp_path):
+    shop = make_repository(tmp_path / "shop", IGNORE)
+    write(shop, {".env": SECRET, "prod.key": CANARY, "data/a": "a"})
+    (shop / "data/v1.tgz").write_bytes(gzip.compress(b"one"))
+    async with open_desk(tmp_path) as desk:
+        await answer_clone(desk.context, shop, kept=["prod.key"])
+        start = partial(desk.start, cwd=shop, with_paths=("data",))
+        _, question = await answering(desk, Answer(YES), cwd=shop, with_paths=("data",))
+        (shop / "data/v2.tgz").write_bytes(gzip.compress(b"two"))
+        assert "data/v2.tgz" in sent(desk, await start())
+        write(shop, {"data/a": SECRET})
+        with refused("untracked"):
+            await start()
+        await answering(desk, Answer(YES), cwd=shop, with_paths=("data",))
+        write(shop, {"data/a": CANARY})
+        with refused("untracked"):
+            await start()
+        assert "later ones: data/ (archives)" in question.question["text"]
