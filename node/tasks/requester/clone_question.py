@@ -415,9 +415,11 @@ async def keep_paths(context: TaskContext, repository: Repository, typed: Sequen
     wrong = [path for path in paths if not _is_inside(repository.top, path)]
     kept = set(paths).difference(wrong)
     # A no to a folder leaves its tracked files alone, but for those that are decrypted or hidden from git.
-    for folder in [path for path in kept if not path.startswith("../") and (repository.top / path).is_dir()]:
-        unrecorded = await list_unrecorded(git_for(context, repository), repository.top / folder)
-        kept.update(f"{folder}/{path}" for path in unrecorded)
+    for folder in sorted(kept):
+        place = repository.top / folder
+        if place.is_dir() and place.resolve() == place:  # A sibling, or a link's target, may be in no repository.
+            unrecorded = await list_unrecorded(git_for(context, repository), place)
+            kept.update(f"{folder}/{path}" for path in unrecorded)
     notes = []
     if kept:
         async with changing_answer(context, repository) as answer:

@@ -295,3 +295,11 @@ async def test_a_yes_to_an_archive_or_a_copy_covers_only_its_like_and_the_questi
         with refused("untracked"):
             await start()
         assert "later ones: data/ (archives)" in question.question["text"]
+
+
+async def test_a_link_to_a_folder_elsewhere_can_be_declined(tmp_path):
+    shop = make_repository(tmp_path / "shop", {".gitignore": "data\n"})
+    write(tmp_path, {"disk/rows.csv": "rows"})
+    (shop / "data").symlink_to(tmp_path / "disk")
+    async with open_desk(tmp_path) as desk:
+        assert (await show_or_change(desk.context, call("task.files", keep=["data"]), shop))["kept"] == ["data"]
