@@ -16,6 +16,7 @@ from node.tasks.requester.clone_answer import BUILD_NO, Machines, after_no, aske
 from node.tasks.requester.clone_question import AGREED_MAX, keep_paths
 from node.tasks.requester.extra_files import checked_names, find_plain_folder, git_for
 from node.tasks.requester.file_rule import Kind, Use, goes, takes_folder
+from node.tasks.requester.find_private import is_database_folder
 from node.tasks.requester.folder_search import search_folder
 from node.tasks.requester.ignored_here import list_ignored
 from node.tasks.requester.recipients import excluded_machines
@@ -104,7 +105,7 @@ async def _send_paths(context: TaskContext, repository: Repository, paths: list[
                 answer.builds_with_values |= {mark.hex(): True for mark in builds[path]}
             elif is_ignored and path not in answer.paths and not (answer.folder.agreed and path in of_folder):
                 answer.paths.append(path)
-            elif not is_ignored and (top / path).is_file():
+            elif not is_ignored and ((top / path).is_file() or is_database_folder(top / path)):
                 answer.private.setdefault(path, False)
         if len(answer.paths) > AGREED_MAX:
             raise Usage(f"an answer sends at most {AGREED_MAX} secrets and packages", hint="for others, use --with")

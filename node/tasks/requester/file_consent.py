@@ -26,9 +26,9 @@ from node.tasks.requester.clone_options import agreed_paths
 from node.tasks.requester.denied_paths import Denial, denied_in_request
 from node.tasks.requester.extra_files import checked_names, git_for
 from node.tasks.requester.file_rule import has_yes, takes_folder
-from node.tasks.requester.find_private import PrivateFile, find_copies, find_private
+from node.tasks.requester.find_private import PrivateFile, find_copies, find_private, is_database_folder
 from node.tasks.requester.ignored_here import has_secret_name, list_ignored
-from node.tasks.requester.private_files import DATABASE_MARKS, Origin, is_private_path
+from node.tasks.requester.private_files import Origin, is_private_path
 from node.tasks.requester.recipients import excluded_machines
 from node.tasks.requester.request import RunRequest
 from node.tasks.requester.tracked_files import TrackedFiles, tracked_lister
@@ -166,7 +166,7 @@ class FileConsent:
         """Return the test for a file that is named itself, or whose named folder is private as a whole. It blocks."""
         whole = set()
         for name in self.named:
-            is_database = any(os.path.lexists(self.repository.top / name / mark) for mark in DATABASE_MARKS)
+            is_database = is_database_folder(self.repository.top / name)
             # A sibling is judged as untracked, so a word in a name such as ../design-tokens is not enough.
             origin = Origin.UNTRACKED if name.startswith("../") else Origin.IGNORED
             is_private = is_private_path(f"{name}/file", origin)

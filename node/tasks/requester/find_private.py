@@ -62,6 +62,11 @@ def is_private_file(top: Path | str, path: str) -> bool:
     return is_private_path(path, Origin.UNTRACKED) or judge_file(top, path, Origin.UNTRACKED) is not None
 
 
+def is_database_folder(folder: Path) -> bool:
+    """Check for the folder of a database server, which gets one answer as a whole."""
+    return any(os.path.lexists(folder / mark) for mark in DATABASE_MARKS)
+
+
 def _read_and_judge(place: str, size_bytes: int, path: str, origin: Origin) -> Private | None:
     return judge(path, read_plain(place, min(size_bytes, JUDGED_BYTES_MAX)) or b"", origin)
 

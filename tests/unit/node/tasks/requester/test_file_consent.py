@@ -303,3 +303,13 @@ async def test_a_link_to_a_folder_elsewhere_can_be_declined(tmp_path):
     (shop / "data").symlink_to(tmp_path / "disk")
     async with open_desk(tmp_path) as desk:
         assert (await show_or_change(desk.context, call("task.files", keep=["data"]), shop))["kept"] == ["data"]
+
+
+async def test_send_answers_for_the_untracked_folder_of_a_database(tmp_path):
+    shop = make_repository(tmp_path / "shop", IGNORE)
+    write(shop, {"pg/PG_VERSION": "15", "pg/base/1": "rows"})
+    async with open_desk(tmp_path) as desk:
+        with pytest.raises(Refused, match=r"pg \(a database\)"):
+            await desk.start(cwd=shop)
+        await files(desk, shop, send=["pg"])
+        assert sent(desk, await desk.start(cwd=shop)) == {"pg/PG_VERSION", "pg/base/1"}
