@@ -10,7 +10,7 @@ import hashlib
 import os
 import re
 import stat
-from collections.abc import Awaitable, Sequence
+from collections.abc import Awaitable, Container, Sequence
 from pathlib import Path
 from typing import Protocol
 
@@ -39,7 +39,7 @@ class RunGit(Protocol):
 
 
 async def replace_lfs_pointers(
-    run: RunGit, repository: Repository, attributes: Sequence[bytes], *, committed: bool
+    run: RunGit, repository: Repository, attributes: Sequence[bytes], *, committed: bool, reverted: Container[bytes]
 ) -> tuple[list[bytes], list[bytes]]:
     """Replace LFS pointers in the index by the files' content; does nothing if no attributes file mentions LFS.
 
@@ -48,6 +48,7 @@ async def replace_lfs_pointers(
         repository: User's repository.
         attributes: Paths of the repository's attributes files.
         committed: The index holds a commit that may differ from the one in the work tree.
+        reverted: Files for which that is so, because their edits stay here.
 
     Returns:
         All files under LFS, and those that stay pointers because their content is missing or too large.
@@ -68,7 +69,7 @@ async def replace_lfs_pointers(
     for path in marked:
         if (pointer := pointers.get(staged[path][1])) is None:
             continue
-        content = _content(repository, path, *pointer, committed=committed)
+        content = _content(repository, path, *pointer, committed=committed or path in reverted)
         total += pointer[1] if content else 0
         if content and total <= LARGE_BYTES_MAX:
             large[path] = content

@@ -714,7 +714,7 @@ class _Stage:
         await self._store_files(self._untracked, "--add", "--remove")
         attributes = self._listed.named(b".gitattributes")
         self._in_lfs, self._pointers = await replace_lfs_pointers(
-            self._run, self._repository, attributes, committed=bool(self._commit)
+            self._run, self._repository, attributes, committed=bool(self._commit), reverted=self._reverted
         )
         await self._update_index([*self._below, *self._absent], "--force-remove")
         for path, stage in self._below.items():

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import gzip
+import hashlib
 import json
 import shlex
 from contextlib import ExitStack
@@ -313,3 +314,19 @@ async def test_send_answers_for_the_untracked_folder_of_a_database(tmp_path):
             await desk.start(cwd=shop)
         await files(desk, shop, send=["pg"])
         assert sent(desk, await desk.start(cwd=shop)) == {"pg/PG_VERSION", "pg/base/1"}
+
+
+async def test_after_a_no_to_a_file_of_lfs_its_edit_stays_and_its_committed_content_goes(tmp_path):
+    def pointer(text: str) -> tuple[str, str]:
+        name = hashlib.sha256(text.encode()).hexdigest()
+        return name, f"version https://git-lfs.github.com/spec/v1\noid sha256:{name}\nsize {len(text)}\n"
+
+    name, stored = pointer("old rows")
+    committed = {".gitattributes": "*.bin filter=lfs\n", "a.bin": stored, "b.bin": pointer("x" * len(CANARY))[1]}
+    shop = make_repository(tmp_path / "shop", committed)
+    write(shop, {f".git/lfs/objects/{name[:2]}/{name[2:4]}/{name}": "old rows", "a.bin": "new", "b.bin": CANARY})
+    async with open_desk(tmp_path) as desk:
+        await files(desk, shop, keep=["a.bin", "b.bin"])
+        task = await desk.start(cwd=shop)
+        assert "old rows" in objects(desk, task)
+        assert CANARY not in objects(desk, task)
