@@ -40,7 +40,8 @@ _TEST = re.compile(
     r"(?i)(^|/)(_*(tests?|specs?|e2e|fixtures?|mocks?|snapshots)_*|testdata)/|(^|[/_.-])(test|spec)s?[_.][^/]*$"
 )
 _DATA_NAME = re.compile(r"(?i)\.?[^.]*|.*\.(txt|json|ya?ml|toml|ini|cfg|conf|properties|xml|csv|sh|local|bak|old|orig)")
-_MIGRATION = re.compile(r"(?i)migrat|schema|structure\.sql$")
+_MIGRATION = re.compile(r"(?i)(migrat|schema).*/|(schema|structure)\.sql$")
+_MIGRATION_WORD = re.compile(r"(?i)migrat|schema")
 _DUMP_NAME = re.compile(r"(?i)dump|backup")
 _SQL_ROWS = re.compile(rb"(?im)^COPY [^\n]{1,2000} FROM stdin|\bVALUES\s{0,20}\(\s{0,20}[\d']")
 _COMPILED = (".o", ".lo", ".obj", ".Po", ".Plo", ".d", ".class", ".gcno", ".gcda", ".trs", ".d.ts", ".d.ts.map")
@@ -120,7 +121,8 @@ def _judge_test_file(path: str, content: bytes) -> Private | None:
     name = os.path.basename(path)
     if _SOURCE.search(name):
         return None
-    if is_secret_name(name) or is_home_secret(path):
+    # In that folder Playwright keeps the cookies of a real login.
+    if is_secret_name(name) or is_home_secret(path) or "/.auth/" in f"/{path}":
         return Private.BY_NAME
     if content.startswith(_DATABASE_STARTS) or (".sql" in name and _DUMP_NAME.search(name)):
         return Private.BY_CONTENT
@@ -134,12 +136,17 @@ def is_source(path: str) -> bool:
 
 def _is_database(path: str, content: bytes) -> bool:
     """Check for a database or its dump. A migration may begin as a dump does, and may insert rows."""
-    if path.endswith(".sql"):
-        if _MIGRATION.search(path):
-            return False
-        if _DUMP_NAME.search(os.path.basename(path)) or _SQL_ROWS.search(content):
-            return True
-    return content.startswith(_DATABASE_STARTS)
+    is_dump = content.startswith(_DATABASE_STARTS)
+    if not path.endswith(".sql"):
+        return is_dump
+    if _MIGRATION.search(path):
+        return False
+    name = os.path.basename(path)
+    is_dump = is_dump or bool(_DUMP_NAME.search(name))
+    has_rows = bool(_SQL_ROWS.search(content))
+    if _MIGRATION_WORD.search(name):  # It also names the dump that is taken before a migration.
+        return is_dump and has_rows
+    return is_dump or has_rows
 
 
 def _is_untracked_private(path: str) -> bool:
