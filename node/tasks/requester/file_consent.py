@@ -344,7 +344,7 @@ def list_fleet(context: TaskContext, repository: Repository) -> list[Member]:
     """List the machines that work can reach whose machine is chosen later, as for a job."""
     excluded = excluded_machines(context, repository)
     others = [member for member in context.directory.members() if member.is_in_fleet and member.node not in excluded]
-    return [context.directory.me, *others]
+    return [context.directory.me, *(member for member in others if {"member", "worker"} & member.roles)]
 
 
 def _is_secret_in_agreed_folder(answer: CloneAnswer, path: str) -> bool:

@@ -16,6 +16,7 @@ import pytest
 from mesh.base.errors import Refused
 from node.base.messages.agents import AgentSpec
 from node.base.operations.questions import CHOOSE, NO, YES, Answer, Answers, Question
+from node.jobs.branch.base import take_base
 from node.tasks.requester.change_answer import show_or_change
 from node.tasks.requester.clone_answer import CloneAnswer, asked_id
 from node.tasks.requester.declined_files import check_files
@@ -330,3 +331,15 @@ async def test_after_a_no_to_a_file_of_lfs_its_edit_stays_and_its_committed_cont
         task = await desk.start(cwd=shop)
         assert "old rows" in objects(desk, task)
         assert CANARY not in objects(desk, task)
+
+
+async def test_a_machine_that_takes_no_work_needs_no_yes_for_a_job(tmp_path):
+    shop = make_repository(tmp_path / "shop", IGNORE)
+    write(shop, {"a.sql": DUMP})
+    async with open_desk(tmp_path) as desk:
+        await files(desk, shop, send=["a.sql"])
+        desk.laptop.fleet.machine("relay", roles=("relay",))
+        await take_base(desk.context, "job", shop, setup_yes=None)
+        desk.laptop.fleet.machine("worker", roles=("worker",))
+        with refused("untracked"):
+            await take_base(desk.context, "job", shop, setup_yes=None)
