@@ -85,9 +85,13 @@ async def in_tree(context: TaskContext, task: Task, repository: Repository, path
 async def _is_committed(context: TaskContext, file: Path, blob: str) -> bool:
     """Check that some commit has a version of a file, which may be in a submodule."""
     folder = next(folder for folder in file.parents if folder.is_dir())
+    path = str(file.relative_to(folder))
+    with suppress(GitFailed):  # This usual case spares a walk through years of history for each file.
+        if (await context.own_git.run(["rev-parse", f"HEAD:./{path}"], cwd=folder)).decode().strip() == blob:
+            return True
     search = ["--literal-pathspecs", "log", "--all", "-1", "-m", "--format=%H", f"--find-object={blob}"]
     with suppress(GitFailed):  # The repository does not have that object.
-        return bool(await context.own_git.run([*search, "--", str(file.relative_to(folder))], cwd=folder))
+        return bool(await context.own_git.run([*search, "--", path], cwd=folder))
     return False
 
 
