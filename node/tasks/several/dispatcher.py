@@ -77,7 +77,7 @@ class Series:
         own = task.spec.extra_files
         # What a machine gets depends on its system, and on the private files that have a yes for it.
         system = context.platforms.get(task.worker) if own.is_whole else None
-        alike = own.paths, own.is_whole, own.has_times, system, draft.private
+        alike = own.paths, own.is_whole, own.has_times, system, draft.private, context.is_mine(task.worker)
         extra_files = self._extra_files.setdefault(alike, own)
         draft.task = replace(task, spec=replace(task.spec, extra_files=extra_files))
         if (mirror := context.extra_mirror_of(draft.task)) is not None:

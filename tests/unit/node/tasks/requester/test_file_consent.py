@@ -253,21 +253,25 @@ async def test_under_a_read_denial_a_file_goes_only_after_a_yes_that_names_it(tm
         assert ".env" in sent(desk, await desk.start(**fields))
 
 
-async def test_in_a_split_run_a_machine_gets_no_private_file_by_the_yes_for_another(tmp_path):
+@pytest.mark.parametrize("picked", [[], ["data/a.tgz"]])
+async def test_in_a_split_run_a_machine_gets_no_private_file_by_the_yes_for_another(tmp_path, picked):
     shop = make_repository(tmp_path / "shop", IGNORE)
-    write(shop, {"data/rows.sql": DUMP, "data/a": "a"})
+    write(shop, {"data/a": "a"})
+    archives = ["data/a.tgz", "data/b.tgz"]
+    for path in archives:
+        (shop / path).write_bytes(gzip.compress(path.encode()))
     async with open_desk(tmp_path) as desk:
-        await answer_clone(desk.context, shop, private={"data/rows.sql": False})
         fields = {"cwd": shop, "with_paths": ("data",)}
+        await answering(desk, Answer(YES), **fields)
         _, question = await answering(desk, Answer(NO), node=desk.bens.node, **fields)
-        answers = replace(PERSON, given={question.question["digest"]: Answer(NO)}, asks=False)
+        answers = replace(PERSON, given={question.question["digest"]: Answer(CHOOSE, picked)}, asks=False)
         nodes = (desk.mini.node, desk.bens.node)
         requests = [RunRequest(node, ["true"], answers=answers, **fields) for node in nodes]
         with ExitStack() as kept:
             series = Series(desk.context, desk.tasks.submitter, kept)
             for draft in await desk.tasks.submitter.prepare_together(requests):
                 series.take(draft)
-            assert [sent(desk, draft.task) for draft in series.drafts] == [{"data/a", "data/rows.sql"}, {"data/a"}]
+            assert [sent(desk, draft.task) for draft in series.drafts] == [{"data/a", *archives}, {"data/a", *picked}]
 
 
 @pytest.mark.parametrize("folder", ["../design-tokens", "../password-service"])
