@@ -48,6 +48,7 @@ from node.base.git.untracked import (
     Uncommitted,
     UntrackedFile,
     check_new_untracked,
+    may_encrypt,
 )
 from node.base.messages.place import ENVIRONMENTS_MAX, PLACE_PATH_BYTES_MAX
 from node.base.messages.tasks import SETUP_PATH
@@ -382,7 +383,7 @@ class _Stage:
         self._is_sparse = False
         self._changed: dict[bytes, bytes] = {}
         self._reread: Collection[bytes] = ()
-        self._under_filter: Collection[bytes] = ()
+        self._under_filter: Mapping[bytes, bytes] = {}
 
     async def _run(self, *args: str, feed: bytes = b"", config: Mapping[str, str] = {}) -> bytes:
         return await self._git.run(
@@ -535,13 +536,13 @@ class _Stage:
             gone = set(self._unfetched)
             self._paths = [path for path in self._paths if path not in gone]
 
-    async def _filtered(self, paths: Collection[bytes]) -> set[bytes]:
-        """Find files that a filter of the user's configuration converts; Git LFS is handled on its own."""
+    async def _filtered(self, paths: Collection[bytes]) -> dict[bytes, bytes]:
+        """Return the filter of each file that one of the user's configuration converts; Git LFS is left out."""
         drivers = {name.split(".", 1)[1].rpartition(".")[0].encode() for name in self._repository.filters} - {b"lfs"}
         if not drivers or not paths:
-            return set()
+            return {}
         fields = (await self._run("check-attr", "-z", "--stdin", "filter", feed=b"\0".join(paths) + b"\0")).split(b"\0")
-        return {path for path, value in zip(fields[0::3], fields[2::3], strict=False) if value in drivers}
+        return {path: value for path, value in zip(fields[0::3], fields[2::3], strict=False) if value in drivers}
 
     def _on_disk(self, path: bytes) -> bool:
         return os.path.lexists(os.path.join(os.fsencode(self._repository.top), path))
@@ -627,7 +628,11 @@ class _Stage:
 
     async def list_unrecorded(self) -> list[bytes]:
         """List the files that git would not store as they are on disk; call it after :meth:`list_untracked`."""
-        paths = [*self._local, *sorted(await self._filtered(self._untracked))]
+        drivers = {**self._under_filter, **await self._filtered(self._untracked)}
+        paths = []
+        for path in (*self._local, *sorted(drivers.keys() & self._untracked)):
+            if path in self._listed.marked or may_encrypt(os.fsdecode(path), os.fsdecode(drivers[path])):
+                paths.append(path)
         for folder, stage in self._below.items():
             paths += [folder + b"/" + path for path in await stage.list_unrecorded()]
         return paths

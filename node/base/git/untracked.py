@@ -33,6 +33,7 @@ _WEB_FILE = re.compile(r"(?i).*\.((css|js|mjs)(\.map)?|svg|png|jpe?g|gif|webp|av
 _SCRIPT_OF_SECRETS = re.compile(
     r"(?i)(.*[-_.])?(secrets?|credentials?|passwords|api[-_]?keys?)(\..*)?\.(m?js|ts|py)(\.map)?(\.(gz|br|zst))?"
 )
+_NOTEBOOK_FILTER = re.compile(r"(?i)nb[-_]?(strip|clean|convert|dev)|strip|jupyter")
 
 FindReceived = Callable[[Collection[str]], Awaitable[set[str]]]
 """Returns those of some paths whose present content the receiver has got before."""
@@ -125,6 +126,11 @@ def looks_secret(path: str) -> bool:
 def is_script_of_secrets(name: str) -> bool:
     """Return whether a script is named for the secrets in it, as ``secrets.js`` is, and not ``password_field.js``."""
     return bool(_SCRIPT_OF_SECRETS.fullmatch(name))
+
+
+def may_encrypt(path: str, driver: str) -> bool:
+    """Check whether a filter may keep a file secret. One such as nbstripout only drops the output of a notebook."""
+    return not (path.endswith(".ipynb") and _NOTEBOOK_FILTER.search(driver))
 
 
 def check_untracked(files: tuple[UntrackedFile, ...], answers: Answers = NO_ANSWERS) -> None:

@@ -16,7 +16,7 @@ from mesh.base.printable import escaped_exactly
 from node.base.git.command import Git, GitFailed, split_paths
 from node.base.git.repository import find_repository
 from node.base.git.tree_check import is_git_name
-from node.base.git.untracked import UntrackedFile
+from node.base.git.untracked import UntrackedFile, may_encrypt
 from node.base.messages.extra_files import EXTRA_BYTES_MAX, EXTRA_FILES_MAX, MACHINE_BOUND, NO_VERSION, TIMES
 
 _PIECE_LINES = 2_000
@@ -148,11 +148,13 @@ async def list_unrecorded(git: Git, folder: Path) -> list[str]:
     feed = os.fsencode("".join(f"{path}\0" for path in tags))
     fields = split_paths(await git.run(["check-attr", "-z", "--stdin", "filter"], cwd=folder, feed=feed))
     filters = dict(zip(fields[0::3], fields[2::3], strict=False))
-    return [
-        path
-        for path, tag in tags.items()
-        if tag == "S" or tag.islower() or filters.get(path) not in ("unspecified", "unset", "lfs")
-    ]
+    unrecorded = []
+    for path, tag in tags.items():
+        driver = filters.get(path, "")
+        is_encrypted = driver not in ("unspecified", "unset", "lfs") and may_encrypt(path, driver)
+        if is_encrypted or tag == "S" or tag.islower():
+            unrecorded.append(path)
+    return unrecorded
 
 
 def _too_much(limit: str, path: str) -> Refused:

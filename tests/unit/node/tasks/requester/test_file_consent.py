@@ -143,6 +143,19 @@ async def test_after_a_no_the_committed_version_of_a_decrypted_or_hidden_file_go
         assert "sent as committed, as you chose: assumed.ini, private/pay.csv, skipped.ini" in again.notes
 
 
+async def test_a_notebook_is_private_only_under_a_filter_that_may_encrypt_it(tmp_path):
+    attributes = "*.ipynb filter=nbstripout\nprivate/* filter=crypt\n"
+    shop = make_repository(tmp_path / "shop", {".gitattributes": attributes, "old.ipynb": "{}"})
+    for driver in ("nbstripout", "crypt"):
+        git(shop, "config", f"filter.{driver}.clean", "head -n 1")
+    write(shop, {"old.ipynb": "an edit\nits output", "new.ipynb": "new", "private/pay.ipynb": "pay"})
+    async with open_desk(tmp_path) as desk:
+        task, question = await answering(desk, Answer(NO), cwd=shop)
+        assert question.message.endswith(": private/pay.ipynb (decrypted or hidden from git)")
+        assert "an edit" in objects(desk, task)
+        assert "new.ipynb" in sent(desk, task)
+
+
 async def test_a_no_to_a_tracked_file_reaches_its_staged_edit_and_a_waiting_task(tmp_path):
     shop = make_repository(tmp_path / "shop", {**IGNORE, "config/a.yml": "plain", "config/b.yml": "plain"})
     write(shop, {"config/a.yml": f"{CANARY} staged", "config/added.yml": f"{CANARY} added"})
