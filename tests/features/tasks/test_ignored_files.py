@@ -122,6 +122,7 @@ def test_ignored_files_of_a_submodule_are_named(fleet: Fleet):
 def test_secrets_are_offered_once_and_an_agreed_folder_is_sent_without_them(fleet: Fleet):
     files = ["hc/local_settings.py", "uv.lock", "data/rows.csv", "data/id_rsa", ".env", "secrets/a", "dist/a", "huge/a"]
     top = fleet.project("offers", dict.fromkeys([*files, ".claude/settings.local.json"], "123"), "link *.pem")
+    write(top, {"data/rows.csv": "no copy of a secret"})
     os.truncate(top / "huge/a", 2 << 30)
     (top / "link").symlink_to(fleet.laptop.user / ".gitconfig")
 
@@ -129,8 +130,9 @@ def test_secrets_are_offered_once_and_an_agreed_folder_is_sent_without_them(flee
     assert fleet.offers(top) == set()
     fleet.agree(top, "data")
     ran = fleet.sh(top, "ls data")
-    assert (ran.out, "only if --with names them: data/id_rsa" in ran.err) == ("rows.csv\n", True)
-    assert fleet.sh(top, "ls data", "--with data").out == "id_rsa\nrows.csv\n"
+    assert (ran.out, "not sent, as you chose: data/id_rsa" in ran.err) == ("rows.csv\n", True)
+    assert fleet.sh(top, "ls data", "--with data").out == "rows.csv\n"
+    assert fleet.sh(top, "ls data", "--with data/id_rsa").out == "id_rsa\nrows.csv\n"
     assert fleet.sh(top, "test ! -e data", "--ref HEAD").out == ""
     write(top, {f"hc/{number}.pem": "" for number in range(20)})
     assert len(fleet.offers(top)) == OFFERS_MAX
