@@ -171,7 +171,8 @@ def test_what_the_released_version_printed_is_still_there(opened: Opened) -> Non
     # It named a result by a ref of the clone.
     meant += r"|/ref: 'refs/hivemesh/\w+' is '[0-9a-f]{40}'"
     # It limited a person's own runs, and had a model read jobs, by default.
-    meant += r"|/tasks\.(timeout_s|cpu_s)/(value|default|min): \d+ is 0|/hive\.distil/(value|default): True is False"
+    meant += r"|/tasks\.(timeout_s|cpu_s|disk_bytes_max)/(value|default|min): \d+ is 0"
+    meant += r"|/hive\.distil/(value|default): True is False"
     # The other machine still runs it, so a task waits for that update, and no field says "too old".
     meant += r"|/reason: None is 'version'|/too_old: (\[\]|False) is 'nothing'"
     assert [one for one in changed if not re.search(meant, one)] == []

@@ -213,10 +213,11 @@ class Mirrors:
         whole = self.named(
             owner, spec.repository or content_id(spec.cache_name.encode() + b"\0%d" % len(spec.tree), size=16)
         )
-        if not spec.boundary:
+        if not (spec.boundary or spec.denials_id):
             return whole
         # A commit that a mirror lists stands for all its ancestors, so histories that end elsewhere cannot share it.
-        cut = base32(content_id(b"".join(spec.boundary), size=16))
+        # And a task reads all of its mirror, where other tasks may have left a file that it must not read.
+        cut = base32(content_id(b"".join(spec.boundary) + spec.denials_id, size=16))
         return Mirror(whole.folder.with_suffix(f".{cut}.git"), spec.boundary)
 
     def named(self, owner: OwnerId, name: bytes) -> Mirror:

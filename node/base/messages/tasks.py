@@ -185,6 +185,8 @@ class TaskSpec:
         private_paths: Its private files and folders, each as a byte with the mask, the path and a NUL byte.
         place: Where its command was given.
         has_chosen_timeout: ``--timeout`` was given. Without it, a ``timeout_s`` of ``TIMEOUT_S_MAX`` means no limit.
+        denials_id: Digest of the rules that close files to its agent's commands, or empty. Only tasks with the same
+            one share a mirror.
     """
 
     kind: Annotated[int, Range(1, 255)]
@@ -217,6 +219,7 @@ class TaskSpec:
     private_paths: Annotated[bytes, Size(0, PRIVATE_PATHS_BYTES_MAX)] = added_later(b"")
     place: Place = added_later(NO_PLACE)
     has_chosen_timeout: bool = added_later(False)
+    denials_id: Annotated[bytes, Size(0, 16)] = added_later(b"")
 
     @property
     def wanted_s(self) -> int:

@@ -12,6 +12,7 @@ from pathlib import Path
 import trio
 
 from mesh.base.codec import encode
+from mesh.base.crypto import content_id
 from mesh.base.errors import OurFault, Refused
 from mesh.base.printable import escaped_exactly, one_line
 from node.base.agents.catalog import JOB_AGENTS, TASK_AGENTS, task_part
@@ -205,7 +206,15 @@ async def _store(context: TaskContext, task: Task, config: AgentConfig) -> Task:
     except OSError as error:
         raise OurFault(f"the agent's settings cannot be stored: {error.strerror}", hint="check the disk") from error
     offer = ConfigOffer(tuple(one.name for one in config.attached))
-    return replace(task, spec=replace(task.spec, agent_config=offer))
+    spec = replace(task.spec, agent_config=offer)
+    if task.state == "queued":  # A terminal that another agent takes over has its tree already.
+        spec = replace(spec, denials_id=_denials_id(config.rules))
+    return replace(task, spec=spec)
+
+
+def _denials_id(lines: Sequence[str]) -> bytes:
+    closing = sorted(rule["text"] for rule in compile_carried(lines) if closes_reading(rule))
+    return content_id("\n".join(closing).encode(), size=16) if closing else b""
 
 
 async def collect_config(context: TaskContext, agent: str, source: ConfigSource) -> tuple[AgentConfig, str]:

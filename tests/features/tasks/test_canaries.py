@@ -27,6 +27,11 @@ __all__ = ["person"]
 READER = AGENT.replace(
     'sorted(glob.glob("**/*.js", recursive=True))', '[open(js).read() for js in glob.glob("*/*.js")]'
 )
+READER = READER.replace(
+    '"prompt": sys.stdin.read()',
+    """"prompt": (prompt := sys.stdin.read()), "found": "search the objects" in prompt and os.popen(
+        "git cat-file --batch-all-objects --batch | grep -a ^payroll").read()""",
+)
 SEEDS = pytest.mark.parametrize("seed", [1, *soak_only(*range(2, 10))])
 
 
@@ -166,6 +171,16 @@ def test_no_file_without_a_commit_goes_against_its_answer(person: Person, fleet:
         assert not has_trace(fleet[2], marks["agreed"])
     finally:
         laptop.run("machine", "trust", "tower", "--must-ask", "no")
+
+
+def test_an_agent_finds_no_denied_file_among_the_objects_of_earlier_tasks(person: Person):
+    mark = canary(random.Random("objects"))
+    top = person.project("objects", {"public.csv": "payroll of nobody\n", ".hivemesh/rules": "deny path=pay.csv\n"}, "")
+    write(top, {"pay.csv": f"payroll {mark}\n"})
+    assert mark in person.sh(top, "cat pay.csv").out
+    found = delegate(person, top, "delegate", "mini", "--agent", "claude", "search the objects")
+    assert "payroll of nobody" in found
+    assert mark not in found
 
 
 def test_a_yes_to_a_build_is_for_its_values_and_for_commands(person: Person):

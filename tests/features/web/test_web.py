@@ -196,8 +196,9 @@ def test_the_diff_of_a_session_on_another_machine_has_no_secrets_and_runs_no_pro
     for name in ("diff.external", "diff.x.textconv", "filter.x.clean", "core.fsmonitor"):
         git(world.mini, vault, "config", name, f"touch {ran}")
     for name, text in {
-        "a.txt": f"one\ntoken {KEY}\n",
-        "new.txt": f"fresh\n{PEM}",
+        "a.txt": f"one\ntoken {KEY}\n{PEM}",
+        "new.txt": "fresh\n",
+        "rows.sql": "INSERT INTO people VALUES (1, 'hidden');\n",
         ".env": "PLAIN=hidden\n",
         ".gitattributes": "* diff=x filter=x\n",
     }.items():
