@@ -30,7 +30,7 @@ from node.tasks.agent.config import load_config
 from node.tasks.apply.objects import GITLINK, LINK, Objects
 from node.tasks.requester.extra_listing import Listing
 from node.tasks.requester.ignored_here import SETTINGS_FORMATS, list_ignored
-from node.tasks.requester.private_files import Origin, has_private_name, judge
+from node.tasks.requester.private_files import Origin, has_private_name, is_database, judge
 from node.tasks.requester.secret_values import find_secret_values
 from node.tasks.requester.tracked_files import TrackedFiles, read_blob_id
 from node.tasks.requester.withheld_copies import NAMESAKE, SEARCHED_BYTES_MAX, SECRET, WithheldFiles, has_values
@@ -75,6 +75,7 @@ class SentSecrets:
         self._lines: list[set[bytes]] = []
         self._extra_paths: set[str] = set()
         self._is_complete = True
+        self._has_database = False
 
     async def add_trees(self, snapshots: Mapping[str, str]) -> None:
         """Add the private files of the work tree, and of snapshots, each with the user's commit below it or none."""
@@ -104,7 +105,7 @@ class SentSecrets:
                 self._add(top / path, path, Origin.UNTRACKED, is_private=True)
         for path in ignored:
             if has_private_name(path, is_folder=False):
-                self._add(top / path, path, Origin.IGNORED)
+                self._add(top / path, path, Origin.IGNORED, was_sent=False)
 
     async def _add_snapshot(self, snapshot: str, head: str, index: Mapping[str, str], hidden: set[str]) -> None:
         objects = self._objects
@@ -179,12 +180,13 @@ class SentSecrets:
         self._extra_paths.update(private)
         return private
 
-    def _add(self, place: Path, path: str, origin: Origin, *, is_private: bool = False) -> bool:
+    def _add(self, place: Path, path: str, origin: Origin, *, is_private: bool = False, was_sent: bool = True) -> bool:
         """Add a file if it is private, and return whether it is. It blocks."""
         content = read_plain(place, SEARCHED_BYTES_MAX, follow=True)
         if not content or not (is_private or judge(path, content, origin)):
             return False
         self._files.append(str(place))
+        self._has_database |= was_sent and is_database(path, content)
         text = as_utf8(content[:TEXT_BYTES_MAX])
         if b"\0" in text:
             return True
@@ -231,11 +233,16 @@ class SentSecrets:
             found = self._search_files([folder / name for name in (*searched, *messages)], tracked)
             leaks.messages = found.intersection(messages)
             for path, blob in versions:
-                if blob in found or blob not in searched or (path in self._extra_paths and path not in tracked()):
+                is_sent_file = path in self._extra_paths and path not in tracked()
+                if blob in found or blob not in searched or is_sent_file or self._may_be_dump(path, folder / blob):
                     leaks.paths.add(path)
 
         await run_sync(search_files)
         return leaks
+
+    def _may_be_dump(self, path: str, file: Path) -> bool:
+        """Check for any database or dump after a database was sent, since no search finds its rows. It blocks."""
+        return self._has_database and is_database(path, read_plain(file, TEXT_BYTES_MAX) or b"")
 
     def _search_files(self, files: list[Path], tracked: Callable[[], TrackedFiles]) -> set[str]:
         """Return the names of those files that have something of a private one. It blocks."""

@@ -107,7 +107,7 @@ def judge(path: str, content: bytes, origin: Origin) -> Private | None:
         return Private.LOG
     if is_private_path(path, origin):
         return Private.BY_NAME
-    if _is_database(path, content) or _has_secret_content(name, content, is_code=is_code):
+    if is_database(path, content) or _has_secret_content(name, content, is_code=is_code):
         return Private.BY_CONTENT
     if may_be_stray and _CORE_DUMP.match(content):
         return Private.BY_CONTENT
@@ -134,7 +134,7 @@ def is_source(path: str) -> bool:
     return path.endswith(".sql") or bool(_SOURCE.search(path) or _TRANSLATION.search(path))
 
 
-def _is_database(path: str, content: bytes) -> bool:
+def is_database(path: str, content: bytes) -> bool:
     """Check for a database or its dump. A migration may begin as a dump does, and may insert rows."""
     is_dump = content.startswith(_DATABASE_STARTS)
     if not path.endswith(".sql"):

@@ -4,6 +4,8 @@ from __future__ import annotations
 
 import random
 import shutil
+import sqlite3
+from contextlib import closing
 from pathlib import Path
 
 import pytest
@@ -94,6 +96,17 @@ async def test_a_clean_tree_keeps_a_secret_out_of_files_and_messages_but_not_out
         third = await run_with(p, "cp .env .env.backup", ".env")
         await apply(p, third, yes=True)
         assert PASSWORD in (p.shop / ".env.backup").read_text()
+
+
+async def test_the_dump_of_a_sent_database_is_held_back_and_a_migration_is_not(tmp_path: Path):
+    async with pair(tmp_path) as p:
+        commit(p.shop, {".gitignore": "*.db\n"})
+        with closing(sqlite3.connect(p.shop / "people.db")) as database, database:
+            database.execute("CREATE TABLE people AS SELECT 'ana'")
+        rows = "echo \"INSERT INTO people VALUES ('ana');\""
+        script = f"mkdir migrations; {rows} > seed.sql; {rows} > migrations/1.sql"
+        assert (await p.asks.results.branch(await run_with(p, script, "people.db"), None, "first")).held == ["seed.sql"]
+        assert (await p.asks.results.branch(await run_with(p, script), None, "second")).held == []
 
 
 async def test_all_is_held_back_if_a_private_file_is_neither_stored_nor_as_it_was_sent(tmp_path: Path):
