@@ -99,6 +99,7 @@ class Snapshot:
         environments: The untracked virtual environments that were left out.
         ignored: The ignored files, and folders with a final slash; None if a commit was taken.
         declined: The untracked files that were left out on request.
+        reverted: The tracked files of which the committed version goes on request.
         withheld: The further files that stay here, or of which the committed version goes.
         indexes_ns: The ctimes of its indexes; the present time for one by which git could miss a write to a file.
         unsure: The files whose content or time may differ from that in another snapshot with the same indexes.
@@ -118,6 +119,7 @@ class Snapshot:
     environments: tuple[bytes, ...] = ()
     ignored: list[str] | None = None
     declined: tuple[str, ...] = ()
+    reverted: tuple[str, ...] = ()
     withheld: tuple[str, ...] = ()
     indexes_ns: tuple[int, ...] = ()
     unsure: Collection[bytes] = ()
@@ -186,11 +188,16 @@ async def take_snapshot(
                 await stage.prepare()
                 environments = stage.leave_out(is_environment) if is_environment else ()
                 left_out: tuple[str, ...] = ()
+                reverted: tuple[str, ...] = ()
                 untracked: tuple[UntrackedFile, ...] = ()
                 choice = Choice()
                 if not commit:
-                    left_out, choice, of_choice = await _withhold(stage, declined, choose)
-                    notes += of_choice
+                    declined_paths = set(map(os.fsencode, declined))
+                    left_out = tuple(map(os.fsdecode, stage.decline(declined_paths))) if declined else ()
+                    reverted = tuple(map(os.fsdecode, await stage.revert(declined_paths)))
+                    if choose is not None:
+                        choice, of_choice = await _withhold(stage, choose)
+                        notes += of_choice
                     untracked = stage.list_untracked()
                 if not yes:
                     await check_new_untracked(untracked, find_received, answers)
@@ -227,9 +234,15 @@ async def take_snapshot(
             if not with_layout or commit:
                 if left_out:
                     notes.append(f"not sent, as you chose: {_some(list(map(os.fsencode, left_out)))}")
+                if reverted:
+                    notes.append(f"sent as committed, as you chose: {_some(map(os.fsencode, reverted))}")
                 return replace(snapshot, paths=stage.list_sent(), notes=tuple(notes))
             snapshot = replace(
-                snapshot, environments=environments, ignored=await stage.list_ignored(), declined=left_out
+                snapshot,
+                environments=environments,
+                ignored=await stage.list_ignored(),
+                declined=left_out,
+                reverted=reverted,
             )
             empty_folders = await stage.list_empty_folders()
             broken_links = await stage.list_broken_links(empty_folders)
@@ -241,27 +254,19 @@ async def take_snapshot(
             raise write_fault("the snapshot of the work tree", error, hint="check the disk") from error
 
 
-async def _withhold(
-    stage: _Stage, declined: Collection[str], choose: Callable[[Uncommitted], Awaitable[Choice]] | None
-) -> tuple[tuple[str, ...], Choice, list[str]]:
-    """Take out of a stage what stays here; returns the declined untracked files, the choice, and notes."""
+async def _withhold(stage: _Stage, choose: Callable[[Uncommitted], Awaitable[Choice]]) -> tuple[Choice, list[str]]:
+    """Take out of a stage what a choice keeps here; returns that choice, and notes."""
+    untracked = [file.path for file in stage.list_untracked()]
+    unrecorded = list(map(os.fsdecode, await stage.list_unrecorded()))
+    choice = await choose(Uncommitted(untracked, unrecorded, stage.list_edited, stage.list_ignored))
     notes = []
-    declined_paths = set(map(os.fsencode, declined))
-    left_out = stage.decline(declined_paths) if declined else []
-    if reverted := await stage.revert(declined_paths):
-        notes.append(f"sent as committed, as you chose: {_some(reverted)}")
-    choice = Choice()
-    if choose is not None:
-        untracked = [file.path for file in stage.list_untracked()]
-        unrecorded = list(map(os.fsdecode, await stage.list_unrecorded()))
-        choice = await choose(Uncommitted(untracked, unrecorded, stage.list_edited, stage.list_ignored))
     for reason in dict.fromkeys(choice.withheld.values()):
         paths = {os.fsencode(path) for path, why in choice.withheld.items() if why == reason}
         if dropped := stage.decline(paths):
             notes.append(f"not sent, {reason}: {_some(dropped)}")
         if reverted := await stage.revert(paths):
             notes.append(f"sent as committed, {reason}: {_some(reverted)}")
-    return tuple(map(os.fsdecode, left_out)), choice, notes
+    return choice, notes
 
 
 async def _choose_parent(

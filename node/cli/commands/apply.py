@@ -275,7 +275,9 @@ def _print_applied(console: Console, found: Any) -> None:
         if held := found.get("held_back"):
             why = "uncommitted work, a secret, a filter or a submodule"
             console.note(f"held back ({why}): {some_paths(held)}", quotes=True)
-            console.note(f"to take them uncommitted: hivemesh apply {shown(found['task'])[:12]}")
+            console.note(
+                f"to take them uncommitted, after a merge of the branch: hivemesh apply {shown(found['task'])[:12]}"
+            )
     else:
         list_files(console, found)
         _print_losses(console, found)

@@ -46,7 +46,7 @@ class ClosedPaths:
         """Explain why a command may fail."""
         if not self.hidden:
             return ()
-        return (f"hidden from the agent's commands, though not in git's objects: {some_paths(self.hidden)}",)
+        return (f"hidden from the agent's commands, though git has the committed version: {some_paths(self.hidden)}",)
 
 
 def store_closed(folder: Path, closed: ClosedPaths) -> None:

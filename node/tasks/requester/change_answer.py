@@ -108,4 +108,6 @@ async def _send_paths(context: TaskContext, repository: Repository, paths: list[
             elif not is_ignored and ((top / path).is_file() or is_database_folder(top / path)):
                 answer.private.setdefault(path, False)
         if len(answer.paths) > AGREED_MAX:
-            raise Usage(f"an answer sends at most {AGREED_MAX} secrets and packages", hint="for others, use --with")
+            raise Usage(
+                f"an answer sends at most {AGREED_MAX} private files and packages", hint="for others, use --with"
+            )

@@ -119,6 +119,7 @@ async def with_not_sent(context: TaskContext, draft: Draft, task: Task, snapshot
     """Add to a task the files that it does not get and may miss, and to its draft their descriptions."""
     request, repository, extra = draft.request, snapshot.repository, task.spec.extra_files
     reasons = dict.fromkeys(snapshot.declined, DECLINED)
+    reasons |= dict.fromkeys(snapshot.reverted, f"{DECLINED}; its committed version went")
     ignored = snapshot.ignored
     if ignored is None and request.compares:
         ignored = await list_ignored(git_for(context, repository), context.own_git, repository.top)

@@ -257,7 +257,7 @@ class FileConsent:
             f"files that are in no commit may be private: {first_few(shown, NAMED_MAX)}",
             prompt,
             reason="untracked",
-            hint=f"to send {them}, add --yes; to keep {them} here: hivemesh task files {keep}",
+            hint=f"add --yes to send {them} once, or answer for good with --send or --keep: hivemesh task files {keep}",
             about=[prompt, *units],
             paths=[{"path": unit, "files": 1} for unit in units] if can_pick else (),
             pick="send" if can_pick else None,
@@ -298,8 +298,8 @@ class FileConsent:
     async def _ask_about_denial(self, text: str, paths: list[str]) -> CloneAnswer:
         can_pick = 1 < len(paths) <= PICKED_MAX
         question = Question(
-            f"{escaped_exactly(text)} denies the agent's tools {first_few(paths, NAMED_MAX, escaped_exactly)}. "
-            "Its commands can still read such a file, as they can here, and print it for the model",
+            f"The agent's tools may not read {first_few(paths, NAMED_MAX, escaped_exactly)}, by your denial "
+            f"{escaped_exactly(text)}. Its commands can, as they can here, and the model sees what they print",
             f"Send {'it' if len(paths) == 1 else 'them'} to agents' tasks from now on?",
             reason="denied",
             about=[text, *paths],

@@ -390,6 +390,8 @@ class TaskSubmitter:
         present, layout_notes = await self._with_layout(request, present, snapshot, further)
         if lacking := [*snapshot.declined, *builds.lacking]:
             layout_notes.append(f"not sent: {some_paths(lacking)}")
+        if snapshot.reverted:
+            layout_notes.append(f"sent as committed, as you chose: {some_paths(snapshot.reverted)}")
         return present, dataclasses.replace(snapshot, notes=(*snapshot.notes, *layout_notes))
 
     async def _with_place(self, request: RunRequest, spec: TaskSpec, snapshot: Snapshot, folder: Path) -> TaskSpec:

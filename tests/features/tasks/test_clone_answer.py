@@ -37,7 +37,7 @@ def test_a_script_stops_until_somebody_answers_and_then_obeys(person: Person):
 
     shown = laptop.run("task", "files", "--keep", "b", "--keep", "b", "--send", "../.env", cwd=top / "data").out
     assert shown.splitlines()[1:] == [
-        "secrets and packages: .env",
+        "private files and packages: .env",
         "builds for delegated agents: none",
         "kept here: data/b",
     ]

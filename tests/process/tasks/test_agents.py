@@ -147,7 +147,7 @@ def test_no_command_reads_a_denied_file_and_git_works_all_the_same(scene: Scene,
     read = {path for path in files if scene.models.heard(f"canary {name} in {path}")}
     assert read == {"open.txt", "sample.pem", "a.pem"}, "a Read denial binds no program"
     assert scene.models.heard(f"committed-42-{name}")
-    assert "hidden from the agent's commands, though not in git's objects: " in done.err
+    assert "hidden from the agent's commands, though git has the committed version: " in done.err
     task = scene.laptop.ask("task", "list")[0]["task"]
     assert re.findall(r"(?m)^diff --git a/(\S+)", scene.laptop.run("diff", task, cwd=shop).out) == ["a.txt"]
 

@@ -37,6 +37,10 @@ def _print(console: Console, found: replies.CloneFiles) -> None:
         answers = f"{_WORDS[machine['commands']]}; for your agents' commands: {_WORDS[machine['agents']]}"
         console.line(f"ignored files on {shown(machine['name'])}: {answers}")
     builds = [path for path, is_sent in found["builds"].items() if is_sent]
-    lists = {"secrets and packages": found["sent"], "builds for delegated agents": builds, "kept here": found["kept"]}
+    lists = {
+        "private files and packages": found["sent"],
+        "builds for delegated agents": builds,
+        "kept here": found["kept"],
+    }
     for title, paths in lists.items():
         console.line(f"{title}: {shown(', '.join(paths)) or 'none'}")

@@ -84,7 +84,7 @@ async def test_the_base_follows_the_rules_of_run(tmp_path):
     write(top, {"private": "x", ".env": "x"})
     with pytest.raises(Refused, match=r"private: \.env") as refused:
         await take_base(context, JOB, top)
-    assert refused.value.hint == "to send it, add --yes; to keep it here: hivemesh task files --keep .env"
+    assert refused.value.hint.endswith("or --keep: hivemesh task files --keep .env")
     with pytest.raises(Refused, match="setup script"):
         await take_base(context, JOB, top, yes=True)
     assert not stored_refs(tmp_path, top)

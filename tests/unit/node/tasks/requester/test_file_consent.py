@@ -73,7 +73,7 @@ async def test_a_script_stops_at_a_private_file_and_each_flag_of_the_hint_answer
         assert "my rows.sql" in sent(desk, await desk.start(cwd=shop, with_paths=("my rows.sql",)))
         with refused("untracked"):
             await desk.start(cwd=shop)
-        await files(desk, shop / "src", keep=shlex.split(stop.value.hint.partition("--keep")[2]))
+        await files(desk, shop / "src", keep=shlex.split(stop.value.hint.rpartition("--keep")[2]))
         assert sent(desk, await desk.start(cwd=shop, yes=True)) == {"src/a.py", "new.py"}
         await files(desk, shop, send=["my rows.sql"])
         assert "my rows.sql" in sent(desk, await desk.start(cwd=shop))
@@ -139,8 +139,9 @@ async def test_after_a_no_the_committed_version_of_a_decrypted_or_hidden_file_go
             stored = git(desk.folder(task) / "sent", "rev-parse", f"{task.spec.tree}:{path}")
             assert stored == git(shop, "rev-parse", f"HEAD:{path}")
         await check_files(desk.context, task, task.worker)
-        again = await desk.tasks.start(RunRequest(desk.mini.node, ["true"], cwd=shop))
-        assert "sent as committed, as you chose: assumed.ini, private/pay.csv, skipped.ini" in again.notes
+        again = await desk.start(cwd=shop)
+        as_committed = {row.path for row in again.not_sent if "its committed version went" in row.why}
+        assert as_committed == {"assumed.ini", "private/pay.csv", "skipped.ini"}
 
 
 async def test_a_notebook_is_private_only_under_a_filter_that_may_encrypt_it(tmp_path):
