@@ -32,7 +32,7 @@ _OF_TOOLS = (
     *(f"home/.local/{name}" for name in ("lib", "state/fnm_multishells", "state/gh", "state/mise", "state/pnpm")),
     *(f"home/.local/share/{name}" for name in ("NuGet", "fnm", "gem", "mise", "pipx", "virtualenv")),
     *(f"home/{name[2:]}" for one in INSTALLERS.values() for name in one.kept if name.startswith("~/")),
-    *(f"tmp/{name}" for name in (".X*-lock", ".dotnet", ".org.chromium.*", "hsperfdata_*", "jest*")),
+    *(f"tmp/{name}" for name in (".X*-lock", ".bun-*", ".dotnet", ".org.chromium.*", "hsperfdata_*", "jest*")),
     *(f"tmp/{name}" for name in ("*-compile-cache*", "go-build*", "pytest-of-*", "tsx-*", "gather.????????")),
 )
 """Caches and state of tools and of the collect step, by their paths in a task's folder."""
