@@ -155,7 +155,9 @@ class Starter:
             opened = await open_with()
         except Refused as refused:
             if refused.reason == "untracked":
-                refused.hint = "on the project's machine, commit these files or add them to .gitignore"
+                refused.hint = (
+                    "on the project's machine, commit these files, or use hivemesh task files --send or --keep"
+                )
             if refused.reason != "setup":
                 raise
             notes.append("the project's setup script was not run, because nobody has agreed to it yet")

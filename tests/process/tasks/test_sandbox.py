@@ -141,7 +141,8 @@ async def test_a_loaders_variable_of_a_task_loads_nothing_outside(tmp_path: Path
     seen: list[bytes] = []
 
     async def look(executor: ExecutorHandle) -> None:
-        while sandboxed and len(seen) < 2:
+        # For a moment there is a third one, between a fork and its exec.
+        while sandboxed and len(seen) != 2:
             seen[:] = [said for said in map(read_all, descendants(executor.pid)) if b"--seccomp" in said]
             await trio.sleep(0.005)
         (tmp_path / "task" / "tree" / "go").touch()

@@ -149,7 +149,7 @@ def test_a_folder_without_git_is_set_up_kept_warm_and_gets_its_result(fleet: Fle
 def test_a_path_that_cannot_be_sent_is_refused_with_its_cause(fleet: Fleet):
     top = fleet.project("wrong", {".gitignore": "huge\n", "huge": ""})
     os.truncate(top / "huge", (1 << 30) + 1)
-    write(fleet.project("keyed", {"a": ""}), {"id_rsa": ""})
+    write(fleet.project("keyed", {"a": ""}), {"id_rsa": "a key"})
     causes = {"huge": "--as-me", "typo": "no such file", "..": "in or beside", ".git": "git's own"}
     causes |= {"huge --no-tree": "--no-tree", "../keyed": "../keyed/id_rsa"}
     for options, cause in causes.items():
@@ -158,18 +158,14 @@ def test_a_path_that_cannot_be_sent_is_refused_with_its_cause(fleet: Fleet):
     assert "home folder" in fleet.laptop.run("run", "mini", "--with", ".", "--", "echo", code=None).err
 
 
-def test_content_that_the_worker_has_needs_no_second_yes(fleet: Fleet):
+def test_many_files_that_the_worker_has_need_no_second_yes_and_private_ones_an_answer(fleet: Fleet):
     top, sibling = fleet.project("twice", {"a": "1"}), fleet.project("twice-lib", {"b": "1"})
-    secrets = (top / ".envrc", sibling / "prod.tfvars")
-    for file in (*secrets, *(top / f"note{number}" for number in range(201))):
-        file.write_text("one")
+    write(top, {".envrc": "one", **{f"note{number}": "note" for number in range(201)}})
+    write(sibling, {"prod.tfvars": "two"})
     script, options = "cat .envrc ../twice-lib/prod.tfvars", "--with ../twice-lib"
-    assert ".envrc" in fleet.sh(top, script, options, code=125).err
-    assert fleet.sh(top, script, f"{options} --yes").out == "oneone"
-    (top / "a").write_text("2")
-    assert fleet.sh(top, script, options).out == "oneone"
-    for file in secrets:
-        file.write_text("two")
-        refusal = fleet.sh(top, script, options, code=125).err
-        assert [one for one in secrets if one.name in refusal] == [file]
-        file.write_text("one")
+    assert fleet.sh(top, script, f"{options} --yes").out == "onetwo"
+    for path in (".envrc", "../twice-lib/prod.tfvars"):
+        assert f"may be private: {path}" in fleet.sh(top, script, options, code=125).err
+        fleet.laptop.run("task", "files", "--send", path, cwd=top)
+    write(top, {"a": "2", ".envrc": "ONE"})
+    assert fleet.sh(top, script, options).out == "ONEtwo"

@@ -62,6 +62,7 @@ def by_phone(laptop: Machine, mini: Machine, top: Path) -> None:
     laptop.node.run("config", "set", "tasks.sandbox", "auto")
     laptop.node.end()
     laptop.up()
+    laptop.node.run("task", "files", "--send=assumed.ini", "--send=skipped.ini", "--send=private/pay.csv", cwd=top)
     ended_session(laptop, top)
     [project] = [one["key"] for one in ask(laptop.node, "session.offer")["projects"] if one["project"] == top.name]
     terminal = ask(laptop.node, "session.start", project=project, agent="claude", sandbox=True)["terminal"]
@@ -78,7 +79,7 @@ def by_job(laptop: Machine, mini: Machine, top: Path) -> None:
 
 def by_move(laptop: Machine, mini: Machine, top: Path) -> None:
     session = ended_session(laptop, top)
-    there = Path(move(laptop, session, node="mini", yes=True)["folder"])
+    there = Path(move(laptop, session, node="mini", untracked=True)["folder"])
     shell(mini.node, there, f"{work('move')}; git add -A; git commit -qam everything")
     committed = git(mini.node, there, "diff", "--name-only", "HEAD^", "HEAD").split()
     head = git(laptop.node, top, "rev-parse", "HEAD")
