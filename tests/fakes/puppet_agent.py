@@ -63,7 +63,7 @@ def spend():
 
 def main():
     if "--version" in WORDS:
-        print("2.1.357 (Claude Code)")
+        print("2.1.361 (Claude Code)")
         return
     name = (re.search(r"puppet-\w+", WORDS[-1]) or re.search(r"puppet-\w+", sys.stdin.read()))[0]
     print(json.dumps({"type": "system", "subtype": "init", "session_id": SESSION}), flush=True)

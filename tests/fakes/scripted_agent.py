@@ -171,7 +171,7 @@ class Conversation:
 
 def main():
     if WORDS == ["--version"]:
-        print("2.1.357 (Claude Code)" if IS_CLAUDE else "codex-cli 0.177.3")
+        print("2.1.361 (Claude Code)" if IS_CLAUDE else "codex-cli 0.183.0")
         return
     if WORDS[:1] == ["app-server"]:  # Else a node that asks for the models would wait until its time is up.
         return

@@ -56,7 +56,7 @@ def leave(box: Node) -> None:
 
 
 def runs_unasked(admin: Node, box: Node, *options: str) -> bool:
-    admin.run("machine", "trust", id_of(box), "--receives", "yes")
+    admin.run("machine", "trust", id_of(box), "--receives", "yes", code=None)  # A release lacks the option.
     task = admin.ask("run", id_of(box), "--no-tree", "--detach", *options, "--", "true")["task"]
     [state] = until("it is decided", lambda: {ask(admin, "task", task=task)["state"]} & {"done", "asking"})
     if state == "asking":

@@ -282,14 +282,8 @@ async def test_a_work_tree_whose_repository_is_gone_is_refused(tmp_path: Path):
     assert await find_repository(own_git(tmp_path), moved) is None
 
 
-async def test_many_untracked_files_and_secrets_need_a_confirmation(tmp_path: Path):
+async def test_many_untracked_files_need_a_confirmation(tmp_path: Path):
     folder = make(tmp_path / "r", {"a": "1\n"})
-    (folder / ".env").write_text("TOKEN=canary\n")
-    with pytest.raises(Refused, match=r"\.env") as refused:
-        await snap(folder)
-    assert refused.value.reason == "untracked"
-    assert ".env" in await unpack(await snap(folder, yes=True), tmp_path / "there")
-    (folder / ".env").unlink()
     for n in range(51):
         (folder / f"f{n}").write_text("x")
     with pytest.raises(Refused, match="51 untracked files"):

@@ -24,8 +24,8 @@ async def test_only_a_person_sends_them_and_only_as_the_offer_says(tmp_path, mon
     prepare = choose_files.prepare_extra_files
 
     async def misname(*args, **options):
-        extra, paths, notes = await prepare(*args, **options)
-        return replace(extra, paths=(b"data",)), paths, notes
+        extra, *rest = await prepare(*args, **options)
+        return replace(extra, paths=(b"data",)), *rest
 
     async with pair(tmp_path) as two:
         task, _ = await two.run(shop, "cat", ".env", with_paths=(".env",))
