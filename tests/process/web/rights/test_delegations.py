@@ -88,7 +88,7 @@ def test_a_delegated_agent_its_follow_up_and_its_retry(pair: list[Machine], agen
     models.seen.clear()
     laptop.node.run("task", "retry", first, cwd=shop.top)
     assert shop.arrived(models) == {"open"}
-    assert "git's objects: a.txt" in laptop.node.run("logs", laptop.node.ask("task", "list")[0]["task"]).err
+    assert "committed version: a.txt" in laptop.node.run("logs", laptop.node.ask("task", "list")[0]["task"]).err
 
 
 @pytest.mark.parametrize(("agent", "mode"), [("claude", "default"), ("codex", "read-only")])
