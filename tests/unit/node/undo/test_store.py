@@ -4,7 +4,8 @@ from __future__ import annotations
 
 from pathlib import Path
 
-from node.base.storage.disk_budget import EXPIRED, PROMISED, UNAPPLIED, Deletion
+from node.base.storage import disk_budget
+from node.base.storage.disk_budget import EXPIRED, NEVER, PROMISED, UNAPPLIED, Deletion
 from node.undo.delete_file import WantedFile, delete_file
 from node.undo.deleted import list_deleted
 from node.undo.history import list_entries
@@ -14,7 +15,7 @@ from node.undo.same_repository import SameRepository
 from node.undo.save import TASK_MARK, set_aside
 from node.undo.snapshots.prune import expire, fit_space
 from node.undo.store import KEPT_MS, Copy, list_copies, make_room
-from node.undo.stored_items import copy_items, delete_stored
+from node.undo.stored_items import copy_items, delete_stored, keep_budget_alone
 from tests.fakes.recorded_calls import Project, texts
 from tests.fakes.trees import write
 
@@ -46,6 +47,17 @@ def test_a_copy_stays_for_its_term_and_its_deletion_is_listed(tmp_path):
     make_room(shop.store, copy.at_ms + 2 * KEPT_MS)
     assert list_copies(shop.store) == [announced]
     assert [entry.id for entry in list_deleted(shop.store)] == [copy.id]
+
+
+def test_a_hook_deletes_a_copy_only_for_a_budget_that_was_set(tmp_path, monkeypatch):
+    monkeypatch.setattr(disk_budget, "DEFAULT_BYTES_MIN", 1)
+    monkeypatch.setattr(disk_budget, "DISK_PARTS", NEVER)
+    shop = Project(tmp_path, {"a": "only here"})
+    copy = copy_of(shop)
+    keep_budget_alone(shop.store, 0, copy.at_ms + 2 * DAY_MS)
+    assert [kept.id for kept in list_copies(shop.store)] == [copy.id]
+    keep_budget_alone(shop.store, 1, copy.at_ms + 2 * DAY_MS)
+    assert list_copies(shop.store) == []
 
 
 def test_a_full_store_keeps_the_copies_of_the_last_day_and_the_one_being_put_back(tmp_path):

@@ -135,6 +135,13 @@ def test_no_default_limit_takes_the_output_of_repeated_runs(days: float):
     assert deleted(items, *defaults.bounds(), budget_bytes=GB, is_budget_set=False) == ""
 
 
+def test_a_loss_is_foretold_only_for_a_budget_that_was_set():
+    checkpoint = item("checkpoint", budget.ONLY_COPY, 2, "output", 1000 * GB)
+    defaults = SpaceLimits(0, 20 * GB, 5 * GB, 2 * GB, 7)
+    assert defaults.losses([checkpoint], NOW_MS) == set()
+    assert defaults.with_setting("disk.bytes_max", GB).losses([checkpoint], NOW_MS) == {checkpoint}
+
+
 @pytest.mark.parametrize("limit", ["budget_bytes", "room_bytes"])
 def test_thousands_of_test_runs_push_out_no_checkpoint(limit: str):
     items = [item("checkpoint", budget.ONLY_COPY, 13, "output")]

@@ -3,14 +3,19 @@
 from __future__ import annotations
 
 import os
+import time
 from dataclasses import replace
+from unittest.mock import patch
 
 from node.base.messages.output import DeletedOutput, DeletionNotice, LeftPaths
 from node.base.messages.steps import StepSpec
-from node.base.storage.disk_budget import FIXED, LOG, ONLY_COPY, OVER_BUDGET, UNAPPLIED
+from node.base.storage import disk_budget
+from node.base.storage.disk_budget import DAY_MS, FIXED, LARGE_BYTES, LOG, NEVER, ONLY_COPY, OVER_BUDGET, UNAPPLIED
 from node.tasks.space.notices import _take
 from node.tasks.state.result import TaskResult
 from node.tasks.state.task import WORKED
+from node.undo.output_copies import adopt
+from node.undo.store import list_copies
 from tests.fakes.desk import open_desk
 from tests.fakes.trees import write
 
@@ -47,6 +52,27 @@ async def test_a_cache_stays_while_a_task_needs_it_or_if_it_was_used_since_the_p
         assert mirror.exists()
         await space.delete(await items())
         assert not mirror.exists()
+
+
+async def test_only_a_budget_that_was_set_deletes_saved_output(tmp_path, monkeypatch):
+    monkeypatch.setattr(disk_budget, "DEFAULT_BYTES_MIN", 1)
+    monkeypatch.setattr(disk_budget, "DISK_PARTS", NEVER)
+    async with open_desk(tmp_path) as desk:
+        store = str(desk.context.undo_dir)
+        space = desk.tasks.space
+        write(tmp_path / "left/files", {"model": "x" * LARGE_BYTES})
+        files = {"model": (tmp_path / "left/files/model").lstat()}
+        two_days_ago_ns = time.time_ns() - 2 * DAY_MS * 1_000_000
+        with patch.object(time, "time_ns", return_value=two_days_ago_ns):
+            adopt(store, str(tmp_path / "left"), files, path="/tree", what="a run", project="shop")
+
+        await space.check()
+        assert space.totals.budget_bytes == 1
+        assert len(list_copies(store)) == 1
+
+        desk.laptop.settings = replace(desk.laptop.settings, budget_bytes=1)
+        await space.check()
+        assert list_copies(store) == []
 
 
 async def test_only_the_worker_of_a_task_can_say_that_its_output_is_deleted(tmp_path):
