@@ -2,7 +2,7 @@
 
 After each of the ``steps``, the ``world`` tries to ``fetch`` every content of its ``ledger``. A content may be gone
 only if its stated time is over, the person confirmed its deletion, or the rule allowed it and its owner was told. The
-walk uses commands and hooks, and knows nothing of HiveMesh's stores.
+walk uses commands and hooks. Of HiveMesh's stores it knows little more than the time of the budget's last check.
 """
 
 from __future__ import annotations

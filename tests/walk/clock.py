@@ -22,6 +22,7 @@ class Clock:
     """Replaces functions of ``time`` and ``os``, so make it before trio or HiveMesh is imported."""
 
     def __init__(self, folder: Path) -> None:
+        assert "trio" not in sys.modules, "trio has bound the real clock, so no timer of a node would notice a jump"
         # Shared with the forks: the number of jumps, and for each its real time and the total shift after it.
         self._count = memoryview(mmap.mmap(-1, 8)).cast("q")
         self._jumps_ns = memoryview(mmap.mmap(-1, 1 << 16)).cast("q")

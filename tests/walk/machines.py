@@ -24,8 +24,6 @@ from pathlib import Path
 from typing import Any, NamedTuple
 from unittest.mock import patch
 
-from tests.queue.time_out import TimedOut
-
 DISK_BYTES = 4_000_000_000
 WAIT_S = 120
 """Reached only if something is wrong, however busy the machine is."""
@@ -64,7 +62,7 @@ def until(what: str, is_true: Callable[[], object]) -> None:
     while not is_true():
         waited_s = time.monotonic() - begun_s
         if waited_s >= WAIT_S:
-            raise TimedOut(f"not within {WAIT_S} s: {what}")
+            raise TimeoutError(f"not within {WAIT_S} s: {what}")
         time.sleep(min(0.03 + waited_s / 4, 0.5))
 
 
@@ -148,6 +146,13 @@ class Machine:
         """Return whether it is linked to another machine."""
         peers = self.ask("machine", "list")
         return any((peer["name"], peer["state"], peer["link"]) == (other.name, "live", "direct") for peer in peers)
+
+    def checked_s(self) -> float:
+        """Return when its last check of the disk budget ended, which no command tells; 0 if none is recorded."""
+        try:
+            return os.stat(self.home / "undo/checked").st_mtime
+        except FileNotFoundError:
+            return 0
 
     def free_bytes(self) -> int:
         return shutil.disk_usage(self.disk).free

@@ -540,6 +540,8 @@ def _leave_large_output(world: World, ballast_bytes: int, runs: int = 1) -> None
         _train(world, world.projects[1], f"ckpt/{world.number}.pt", ballast_bytes, has_workspace=False, ending=ending)
     world.say("26 hours pass")
     _pass_hours(world, 26)
+    # The node may sleep for a second before it checks, and output that stays without a check proves nothing.
+    until("mini has checked its budget", lambda: time.time() - world.mini.checked_s() < DAY_S)
     world.check()
 
 
