@@ -373,11 +373,10 @@ async def test_a_follower_has_every_byte_once_through_restarts_of_both_sides_and
         )
         async with laptop.up() as asks, mini.up():
             key = (await asks.start(RunRequest(mini.node, ["sh", "-c", script]))).task.key
-            with trio.move_on_after(1) as scope:
-                async with trio.open_nursery() as nursery:
-                    nursery.start_soon(follow, asks, key)
-                    await until(lambda: sum(map(len, got)) > 1_000)
-                    scope.cancel()
+            async with trio.open_nursery() as nursery:
+                nursery.start_soon(follow, asks, key)
+                await until(lambda: sum(map(len, got)) > 1_000)
+                nursery.cancel_scope.cancel()
         async with laptop.up() as asks:
             (tmp_path / "go0").touch()
             await until((tmp_path / "1").exists)

@@ -438,5 +438,5 @@ def test_a_session_ends_with_a_terminal_whose_agent_never_got_past_its_first_dia
         tmux(mini.node, "send-keys", "-t", f"={terminal}:", "Enter")
     else:
         ask(mini.node, end, terminal=terminal)
-    until("it has ended", lambda: mini.row(session)["status"] == "ended", 10)
+    until("it has ended", lambda: mini.row(session)["status"] == "ended")
     assert not mini.row(session)["health"]

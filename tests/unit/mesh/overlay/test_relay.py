@@ -191,6 +191,10 @@ async def test_a_relay_holds_no_more_than_its_windows_for_an_end_that_does_not_r
         request = CIRCUIT_MESSAGES.encode(CircuitOpen((left.id, between.id, right.id), 1, b"no hello"))
         hop = await left.overlay.links[between.id].link.open_channel(CIRCUIT_PURPOSE, request)
         sent = 0
+        with trio.fail_after(60):
+            while sent < 4 * 200_000:  # Two windows and two queues have room for this.
+                await hop.send(bytes(60_000))
+                sent += 60_000
         while True:
             with trio.move_on_after(1) as stuck:
                 await hop.send(bytes(60_000))
@@ -199,7 +203,6 @@ async def test_a_relay_holds_no_more_than_its_windows_for_an_end_that_does_not_r
                 break
             assert sent < bytes_max, "somebody keeps it all"
         assert len(taken) == 1
-        assert sent >= 4 * 200_000, "two windows and two queues"
 
 
 async def test_a_circuit_states_no_link_and_is_no_way_for_another(tmp_path: Path):

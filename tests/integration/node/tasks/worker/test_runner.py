@@ -142,9 +142,8 @@ async def test_accepted_tasks_start_after_a_restart(tmp_path: Path):
         async with machine.up() as works:
             assert (await works.wait_final(first.key)).state == "done"
             assert (await works.wait_final(second.key)).state == "done"
-            with trio.fail_after(5):
-                while has_executor(works.context.folder_of(second.key)):  # noqa: ASYNC110 - a file lock wakes nobody
-                    await trio.sleep(0.005)
+            while has_executor(works.context.folder_of(second.key)):  # noqa: ASYNC110 - a file lock wakes nobody
+                await trio.sleep(0.005)
 
 
 def test_further_events_are_added_to_the_detail():
