@@ -5,11 +5,9 @@ opens.
 from __future__ import annotations
 
 import html
-import itertools
 import json
 import random
 import re
-import statistics
 import sys
 import time
 from concurrent.futures import ThreadPoolExecutor
@@ -481,7 +479,8 @@ def test_the_server_opens_only_indexes_grants_and_modules(server, send, token):
     assert foreign_opens(server) == []
 
 
-def test_revoked_unknown_and_foreign_take_the_same_time(server, token):
+def test_revoked_unknown_and_foreign_get_the_same_bytes(server, token):
+    """``test_meter.py`` proves that they run the same statements, and ``bench_refusals`` compares their times."""
     grant, revoked = server.grant()
     server.register.revoke(grant, read_clock())
     never, foreign = "/v1/projects/nettle/ask", server.grant(project="kettle-private")[1]
@@ -491,41 +490,8 @@ def test_revoked_unknown_and_foreign_take_the_same_time(server, token):
         "unknown": request(UNKNOWN),
         "foreign": request(foreign),
     }
-    times, order = {name: [] for name in cases}, random.Random(20)
-    for number in range(1, 2_001):
-        for name in order.sample(sorted(cases), len(cases)):
-            began_s = time.perf_counter()
-            assert server.exchange(cases[name]) == REFUSAL
-            times[name].append(time.perf_counter() - began_s)
-        # More rounds are needed only while noise may decide the result.
-        if number % 250 == 0 and greatest_ratio(times) < 1.025:
-            break
-    for name, values in times.items():
-        print(
-            f"{name}: median {statistics.median(values) * 1e6:.0f} us, Mann-Whitney p against revoked "
-            f"{mann_whitney_p(values, times['revoked']):.3f}"
-        )
-    assert greatest_ratio(times) < 1.05
-
-
-def greatest_ratio(times: dict[str, list[float]]) -> float:
-    """Compare each two cases, by their usual and by their quickest replies."""
-    # On busy cores a case's own median is mostly the wait for a core. In the ratios of each round, the waits cancel.
-    medians = [
-        statistics.median(one / other for one, other in zip(first, second, strict=True))
-        for first, second in itertools.permutations(times.values(), 2)
-    ]
-    deciles = [statistics.quantiles(values, n=10)[0] for values in times.values()]
-    return max(*medians, max(deciles) / min(deciles))
-
-
-def mann_whitney_p(first: list[float], second: list[float]) -> float:
-    """Two-sided, for samples of one size. It is only printed: equal distributions give p < .01 once in a
-    hundred runs.
-    """
-    count, ranked = len(first), sorted([(value, True) for value in first] + [(value, False) for value in second])
-    excess = sum(rank for rank, (_, is_first) in enumerate(ranked, 1) if is_first) - count * (2 * count + 1) / 2
-    return 2 * statistics.NormalDist().cdf(-abs(excess) / (count * ((2 * count + 1) / 12) ** 0.5))
+    for name, case in cases.items():
+        assert server.exchange(case) == REFUSAL, name
 
 
 def test_a_revocation_outlives_a_restart_on_a_kernel_without_landlock(tmp_path):
