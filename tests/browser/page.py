@@ -26,6 +26,34 @@ _WAIT = f"""new Promise(done => {{
   const end = Date.now() + 2000, look = () => {{ const found = {_FIND}; Boolean(found) === arguments[2] || Date.now() > end ? done(found) : setTimeout(look, 40); }};
   look();
 }})"""  # noqa: E501
+# It counts looks, since tests stop the page's clock. An element that moves for a second is clicked all the same.
+_FIND_STILL = f"""new Promise(done => {{
+  const find = () => {_FIND};
+  let lastPlace = JSON.stringify(find()?.getBoundingClientRect()), stillLooks = 0, looks = 0;
+  const timer = setInterval(() => {{
+    const found = find(), place = JSON.stringify(found?.getBoundingClientRect());
+    stillLooks = place === lastPlace ? stillLooks + 1 : 0;
+    lastPlace = place;
+    looks += 1;
+    if (stillLooks < 3 && looks < 40) return;
+    clearInterval(timer);
+    done(found);
+  }}, 25);
+}})"""
+# News from the node can still move an element while the driver aims. Such a click goes to the element that was meant.
+# Asking afterwards whether it has hit would dismiss a dialog that the click opens a moment later.
+_FOLLOW = """(element => {
+  const follow = event => {
+    if (element.contains(event.target) || !element.isConnected) return;
+    event.preventDefault();
+    event.stopImmediatePropagation();
+    element.focus();
+    element.click();
+  };
+  removeEventListener('click', window.followElement, true);
+  if (element.matches('option, [data-guard]')) return;
+  addEventListener('click', window.followElement = follow, {capture: true, once: true});
+})(arguments[0])"""
 # The page ignores a yes whose button has just moved, and a banner can move it between our look and our click.
 _WATCH_GUARD = """Boolean(arguments[0].dataset.guard) && import('/page/guard.js').then(({isArmed}) => {
   const name = arguments[0].dataset.guard;
@@ -85,18 +113,20 @@ class Page:
             lambda: not self.browser.evaluate(_WAIT, selector, text, False),
         )
 
-    def click(self, selector: str, text: str = "", *, by_key: bool = False) -> None:
-        """Click an element as soon as it can be used. ``by_key`` presses Enter, which also hits one that moves."""
+    def click(self, selector: str, text: str = "") -> None:
+        """Click an element as soon as it can be used and stands still."""
+        usable = f":is({selector}){_USABLE}"
 
         def clicked() -> bool:
-            found = self.find(f":is({selector}){_USABLE}", text)
+            self.find(usable, text)
+            found = self.browser.evaluate(_FIND_STILL, usable, text)
+            if not found:
+                return False
             [element] = found.values()
             try:
+                self.browser.evaluate(_FOLLOW, found)
                 is_guarded = self.browser.evaluate(_WATCH_GUARD, found)
-                if by_key:
-                    self.browser.call(f"/element/{element}/value", text="\n")
-                else:
-                    self.browser.call(f"/element/{element}/click")
+                self.browser.call(f"/element/{element}/click")
             except AssertionError as error:
                 if "stale element" not in str(error):
                     raise

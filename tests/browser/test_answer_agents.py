@@ -90,7 +90,6 @@ class Desk:
             self.page.browser.emulate(*((390, 844) if screen == "phone" else (1440, 900)))
             card = f".request:not(.over):has(a[href*='{item['session']}'])"
             self.page.browser.evaluate("arguments[0].scrollIntoView({block: 'center'})", self.page.find(card, command))
-            self.page.lacks(".request.over")  # The others move when an answered one leaves.
             self.page.click(f"{card} button", word.capitalize())
         until(f"{command} is answered on the {screen}", lambda: not self.items(command))
 

@@ -138,7 +138,6 @@ def test_a_phone_answers_and_writes_while_it_has_the_right(
     browser.call("/refresh")
     page.click(".detail button", "Resume")
     page.find(".detail button", "Stop")
-    page.find("[role=status]", "is resumed")  # If this came later, it would move what is clicked next.
 
     browser.devtools("Browser.grantPermissions", permissions=["notifications"])
     # A push service that never answers, and a deadline that comes sooner.

@@ -40,7 +40,7 @@ def test_the_page_stops_and_resumes_one_session_and_all(page: Page, machines: li
     page.lacks(".detail .badge", "working")
     page.lacks(".banners", "On hold")
     expect(agent, paused=True)
-    page.click(".detail button", "Resume", by_key=True)
+    page.click(".detail button", "Resume")
     expect(agent, paused=False)
     page.go("sessions")
     for label, said, paused in (("Stop all", "no task starts", True), ("Resume all", "waits for your message", False)):
@@ -89,7 +89,7 @@ def test_waiting_messages_and_a_draft_outlast_a_reload_and_resume_asks_only_once
         return ""
 
     page.click(".detail button", "Stop")
-    page.click(".detail button", "Resume", by_key=True)
+    page.click(".detail button", "Resume")
     until("it shows what waits", lambda: all(text in question() for text in ("deliver", "second", "third")))
     page.browser.call("/alert/accept")
     expect(agent, paused=False)
