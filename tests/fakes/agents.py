@@ -36,6 +36,14 @@ DIALOG = {"claude": "Do you want to", "codex": "Would you like to"}
 READY = {"claude": re.compile(r"for shortcuts| mode on|shift\+tab"), "codex": re.compile(r" \u00b7 [/~\u2026]")}
 """Text of an agent that takes prompts. Codex shows "for shortcuts" earlier, while it may still drop Enter."""
 _CURSOR = {"claude": "\u276f", "codex": "\u203a"}
+_NO_CONTENT = re.compile(r"[^A-Za-z>\u276f\u203a]")
+"""All but letters and cursors. Spinners, clocks and blinking dots consist of this, and never stand still."""
+STILL_S = max(0.3, WAITED_MS_MIN / 1000)
+"""Time for which a screen stands still before a key. Agents drop a key just after a paste or in a new dialog, and
+the node takes a quicker answer to a dialog for a rule's.
+"""
+STILL_WAIT_S_MAX = 2.0
+"""Longest wait for a still screen; the key is then pressed all the same, as into an agent that streams its reply."""
 _KEY = "key-of-the-test"
 _MARK = "TEST_AGENTS_OF"
 _CODEX_CURRENT = "app-server-daemon/current"
@@ -72,6 +80,22 @@ def needs(*programs: str) -> pytest.MarkDecorator:
     return pytest.mark.skipif(
         bool(missing), reason=f"not installed: {', '.join(missing)}; .ci/run installs the agents from npm"
     )
+
+
+def wait_still(screen: Callable[[], str], pid: int) -> None:
+    """Wait until an agent has drawn what it has to draw, for at least ``STILL_S``."""
+    end_s = time.monotonic() + STILL_WAIT_S_MAX
+    content = _NO_CONTENT.sub("", screen())
+    while True:
+        time.sleep(STILL_S)
+        # On busy cores a screen also stands still while the agent waits for its turn.
+        is_working = any(map(_is_running, _family(pid)))
+        earlier = content
+        content = _NO_CONTENT.sub("", screen())
+        if content == earlier and not is_working:
+            return
+        if time.monotonic() >= end_s:
+            return
 
 
 class Terminal:
@@ -115,7 +139,11 @@ class Terminal:
         self.wait(DIALOG[self.agent])
 
     def keys(self, *keys: str) -> None:
-        """Press keys, by their names in tmux."""
+        """Wait for a still screen and press keys, by their names in tmux."""
+        wait_still(self.screen, self.pid)
+        self._send(*keys)
+
+    def _send(self, *keys: str) -> None:
         self.agents.tmux("send-keys", "-t", self.name, *keys)
 
     def answer(self, key: str = "Enter", taken: Callable[[], bool] | None = None) -> None:
@@ -124,7 +152,6 @@ class Terminal:
         Pass ``taken`` if another dialog follows at once: the screen may never be seen without a dialog.
         """
         self.wait_dialog()
-        time.sleep(WAITED_MS_MIN / 1000)  # A quicker answer is not taken for a person's.
         self._press(key, taken or (lambda: DIALOG[self.agent] not in self.screen()))
 
     def draft(self) -> str:
@@ -133,6 +160,7 @@ class Terminal:
 
     def type(self, text: str) -> None:
         """Paste a text into the input box, without sending it."""
+        wait_still(self.screen, self.pid)
         self.agents.tmux("load-buffer", "-b", self.name, "-", stdin=text)
         self.agents.tmux("paste-buffer", "-p", "-d", "-b", self.name, "-t", self.name)
         self.until("the text is in the input box", lambda: self._holds(text))
@@ -165,12 +193,15 @@ class Terminal:
             return any(shown in self.screen() for shown in (text.split("\n")[0][:40], "[Paste", "[paste #"))
         return self.draft().startswith((text.split()[0][:40], "[Pasted"))
 
-    def _press(self, key: str, taken: Callable[[], bool]) -> None:
+    def _press(self, key: str, taken: Callable[[], bool], times: int = 1) -> None:
         """Press a key until it has its effect: agents drop keys that come just after a paste or a new dialog.
 
         The key is repeated only after the agent has had nothing to do for a while, so never because it is merely slow.
         """
         self.keys(key)
+        for _ in range(times - 1):
+            time.sleep(0.1)  # Two Escapes at once are read as Alt-Escape.
+            self._send(key)
         idle = 0
 
         def look() -> bool:
@@ -180,17 +211,14 @@ class Terminal:
             idle = 0 if any(map(_is_running, _family(self.pid))) else idle + 1
             if idle == 10:
                 idle = 0
-                self.keys(key)
+                self._send(key)
             return False
 
         self.until(f"{key} is taken", look)
 
     def press_until(self, key: str, taken: Callable[[], bool], times: int = 1) -> None:
         """Press a key, or several times in a row, until that has its effect."""
-        for _ in range(times - 1):
-            self.keys(key)
-            time.sleep(0.1)  # Two Escapes at once are read as Alt-Escape.
-        self._press(key, taken)
+        self._press(key, taken, times)
 
     def alive(self) -> bool:
         """Tell whether the terminal's process runs."""

@@ -13,7 +13,7 @@ from pathlib import Path
 from typing import Any
 
 from node.terminals.move.records import Records
-from tests.fakes.agents import READY, Agents, open_agents
+from tests.fakes.agents import READY, Agents, open_agents, wait_still
 from tests.fakes.models import is_turn
 from tests.fakes.ports import free_port
 from tests.process.nodes import Node, git, repository, until
@@ -96,8 +96,24 @@ class Machine:
         except AssertionError as missing:
             raise AssertionError(f"{missing}\n{picture(self.node, terminal).rstrip()}") from None
 
+    def keys(self, terminal: str, *keys: str) -> None:
+        """Wait for a still screen and press keys, by their names in tmux."""
+        self._wait_still(terminal)
+        tmux(self.node, "send-keys", "-t", f"={terminal}:", *keys)
+
+    def paste(self, terminal: str, text: str) -> None:
+        """Wait for a still screen and paste a text."""
+        self._wait_still(terminal)
+        tmux(self.node, "set-buffer", "-b", "prompt", text)
+        tmux(self.node, "paste-buffer", "-p", "-d", "-b", "prompt", "-t", f"={terminal}:")
+
+    def _wait_still(self, terminal: str) -> None:
+        pid = int(tmux(self.node, "display-message", "-p", "-t", f"={terminal}:", "#{pane_pid}"))
+        wait_still(lambda: self.screen(terminal), pid)
+
     def press(self, terminal: str, key: str, taken) -> None:
-        """Press a key until it has its effect, as a user does with an agent that is still drawing."""
+        """Wait for a still screen, and press a key until it has its effect."""
+        self._wait_still(terminal)
         looks = itertools.count()
 
         def look() -> bool:
@@ -134,8 +150,7 @@ class Machine:
 
     def prompt(self, terminal: str, *lines: str) -> None:
         """Send a prompt, and wait until the model has it."""
-        tmux(self.node, "set-buffer", "-b", "prompt", "\n".join(lines))
-        tmux(self.node, "paste-buffer", "-p", "-d", "-b", "prompt", "-t", f"={terminal}:")
+        self.paste(terminal, "\n".join(lines))
         self.until(
             terminal,
             "the prompt is in the box",

@@ -22,7 +22,7 @@ from tests.fakes.agents import DIALOG, needs
 from tests.fakes.commands import interrupt
 from tests.process.moves import Machine, files_of, linked, open_machines
 from tests.process.nodes import git, until
-from tests.process.terminals import ask, picture, row_of, tmux
+from tests.process.terminals import ask, picture, row_of
 
 CLAUDE, CODEX = (pytest.param(agent, marks=needs(agent, "tmux")) for agent in ("claude", "codex"))
 
@@ -56,7 +56,7 @@ def wait_written(machine: Machine, session: str, reply: str) -> None:
 
 
 def compact(machine: Machine, terminal: str) -> None:
-    tmux(machine.node, "send-keys", "-t", f"={terminal}:", "-l", "/compact")
+    machine.keys(terminal, "-l", "/compact")
     machine.until(terminal, "the command is typed", lambda: "/compact" in machine.screen(terminal))
     machine.press(terminal, "Enter", lambda: "ompacted" in machine.screen(terminal))
 

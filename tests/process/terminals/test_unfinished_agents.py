@@ -11,7 +11,7 @@ from tests.fakes.webhook import open_webhook
 from tests.process.budgets import rules
 from tests.process.moves import Machine, open_machines
 from tests.process.nodes import until
-from tests.process.terminals import ask, row_of, tmux
+from tests.process.terminals import ask, row_of
 from tests.process.terminals.test_move_agents import begin
 
 pytestmark = needs("claude", "codex", "tmux")
@@ -36,21 +36,7 @@ def pair(tmp_path_factory: pytest.TempPathFactory) -> Iterator[list[Machine]]:
 
 
 def write_draft(machine: Machine, terminal: str) -> None:
-    tmux(
-        machine.node,
-        "set-buffer",
-        "-b",
-        "draft",
-        DRAFT,
-        ";",
-        "paste-buffer",
-        "-p",
-        "-d",
-        "-b",
-        "draft",
-        "-t",
-        f"={terminal}:",
-    )
+    machine.paste(terminal, DRAFT)
     machine.until(terminal, "the draft is in the box", lambda: has_draft(machine, terminal))
 
 
@@ -79,7 +65,7 @@ def test_an_act_neither_sends_nor_erases_a_draft(pair: list[Machine], agent: str
         )
         assert has_draft(laptop, terminal)
         assert not laptop.agents.models.heard("zebra")
-        tmux(laptop.node, "send-keys", "-t", f"={terminal}:", "C-c")
+        laptop.keys(terminal, "C-c")
         done = {
             "compact": lambda: "ompacted" in laptop.screen(terminal),
             "restart": lambda: row_of(laptop.node, terminal).get("session") not in (None, session),
