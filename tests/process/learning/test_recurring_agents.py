@@ -179,7 +179,6 @@ def test_real_sessions_show_that_a_lesson_fails_and_status_counts_the_rest(tmp_p
         terminal.prompt("ASK Which? / This / That", "SAY understood")
         terminal.wait("take That")
         terminal.press_until("3", lambda: "\u276f 3." in terminal.screen())
-        time.sleep(2)  # Claude Code shows words that are typed right after the choice, but does not submit them.
         terminal.keys("neither, keep it small")
         terminal.wait("keep it small")
         terminal.press_until("Enter", partial(request_with, "keep it small"))
