@@ -8,6 +8,7 @@ from collections.abc import Awaitable, Callable
 import trio
 
 from mesh.base.errors import MeshError
+from mesh.base.throttle import throttle
 
 RETRY_S = 10.0
 """Pause after an error, before the work is tried again."""
@@ -59,4 +60,7 @@ class Job:
             except BaseException:
                 self.ask()  # For a supervisor's next run.
                 raise
-            await trio.sleep(RETRY_S if self._is_failing else pause_s)
+            if self._is_failing:
+                await trio.sleep(RETRY_S)
+            else:
+                await throttle(pause_s)

@@ -16,6 +16,7 @@ from mesh.base.clock import Now
 from mesh.base.codec import encode
 from mesh.base.errors import OurFault, Refused
 from mesh.base.names import NodeId
+from mesh.base.throttle import throttle
 from mesh.overlay.dial_policy import TokenBucket
 from mesh.records.kinds import PRESENCE
 from mesh.records.presence import GATHER_S, LINKS_MAX, REVISION, LinkDamper, Presence, link_mark, period_s
@@ -113,7 +114,7 @@ class PresencePublisher:
                 await self._publish_now.wait()
                 changed = True
             if changed or steady_in_s < period:
-                await trio.sleep(max(GATHER_S, allowance.wait_s(self._read_clock().steady_s)))
+                await throttle(max(GATHER_S, allowance.wait_s(self._read_clock().steady_s)))
                 allowance.take(self._read_clock().steady_s)
 
     def _presence(self) -> tuple[Presence, float]:

@@ -13,6 +13,7 @@ import trio
 from mesh.base.errors import Refused, Usage
 from mesh.base.names import base32
 from mesh.base.ports import Member
+from mesh.base.throttle import throttle
 from node.base import replies
 from node.base.agents.catalog import JOB_AGENTS
 from node.base.agents.transcript import encodable
@@ -232,7 +233,7 @@ class JobHandlers:
                 with trio.move_on_after(REFRESH_S):
                     await changed.wait()
                 # Each event has the whole job, so a large one is sent less often.
-                await trio.sleep(FOLLOW_S * max(1, len(row["steps"]) / 10))
+                await throttle(FOLLOW_S * max(1, len(row["steps"]) / 10))
         finally:
             here.followers[id_] -= 1
             if not here.followers[id_]:

@@ -18,6 +18,7 @@ from mesh.base.ids import find_by_id
 from mesh.base.names import base32
 from mesh.base.ports import Channels, Member
 from mesh.base.printable import one_line
+from mesh.base.throttle import throttle
 from mesh.records.kinds import SESSION
 from node.base import replies
 from node.base.agents.registry import names_with
@@ -251,7 +252,7 @@ class SessionHandlers:
                 if obstacle and obstacle != told:
                     await call.note(f"{obstacle}; still waiting")
                 told = obstacle
-                await trio.sleep(WATCH_S_MIN)
+                await throttle(WATCH_S_MIN)
                 with trio.move_on_after(WATCH_S_MAX):
                     await changes.receive()
 

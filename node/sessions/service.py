@@ -10,6 +10,7 @@ import trio
 
 from mesh.base.clock import Now
 from mesh.base.errors import OurFault
+from mesh.base.throttle import throttle
 from node.base.home.paths import Home
 from node.base.journal.journal import Journal
 from node.base.supervisor import contained, run_supervised
@@ -60,7 +61,10 @@ async def _run_facts(watcher: Watcher, gate_dir: str) -> None:
                     written = facts
                 except OurFault as error:
                     _log.error("rules see old figures of the sessions: %s", error.message)
-                await trio.sleep(FACTS_PAUSE_S if written is facts else RETRY_S)
+                if written is not facts:
+                    await trio.sleep(RETRY_S)
+                else:
+                    await throttle(FACTS_PAUSE_S)
 
 
 def _facts(state: SessionState) -> dict[str, object]:

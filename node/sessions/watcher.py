@@ -18,6 +18,7 @@ import trio
 from mesh.base.clock import Now
 from mesh.base.db import Database
 from mesh.base.errors import Damaged, OurFault
+from mesh.base.throttle import throttle
 from mesh.link.ticks import next_tick
 from mesh.records.kinds import SESSION
 from mesh.replica.kind_watchers import KindWatchers
@@ -446,8 +447,9 @@ class Watcher:
                 nursery.start_soon(self._transcripts.cancel_on_change, nursery.cancel_scope)
                 await self._due.wait()
                 nursery.cancel_scope.cancel()
-        if trio.current_time() < earliest_s:  # Afterwards, so that an idle node wakes up only once in a period.
-            await trio.sleep_until(earliest_s)
+        left_s = earliest_s - trio.current_time()
+        if left_s > 0:  # Afterwards, so that an idle node wakes up only once in a period.
+            await throttle(left_s)
 
     def _in_turn(self) -> list[SessionBody]:
         return [

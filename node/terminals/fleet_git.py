@@ -14,6 +14,7 @@ import trio
 from mesh.base.clock import read_clock, rfc3339
 from mesh.base.errors import MeshError
 from mesh.base.names import base32
+from mesh.base.throttle import throttle
 from mesh.records.kinds import CHECKOUT, Role
 from node.base import replies
 from node.base.agents.calls import edited_paths
@@ -181,14 +182,14 @@ class FleetGit:
                 _log.error("the state of checkouts was not published: %s", fault.message)
                 self._unpublished.set()
                 await trio.sleep(RETRY_S)
-            await trio.sleep(PUBLISH_GAP_S)
+            await throttle(PUBLISH_GAP_S)
 
     async def run_sessions(self) -> None:
         """Follow the folders of sessions, until cancelled."""
         with self._node.get(WATCHER).changes() as changes:
             async for _ in changes:
                 self._follow()
-                await trio.sleep(PUBLISH_GAP_S)
+                await throttle(PUBLISH_GAP_S)
 
     async def run_terminals(self) -> None:
         """Follow the folders of terminals, and the settings, until cancelled."""

@@ -19,6 +19,7 @@ from mesh.base.errors import MeshError
 from mesh.base.names import NodeId, base32, unbase32
 from mesh.base.ports import Records, Sealer
 from mesh.base.printable import truncate
+from mesh.base.throttle import throttle
 from mesh.records.kinds import TERMINAL, TERMINAL_ACCESS
 from node.base.agents.transcript import one_line
 from node.base.messages.terminals import ANSWERERS_MAX, DIALOG_BYTES_MAX, AccessBody, TerminalBody
@@ -170,7 +171,7 @@ class TerminalRecords:
             except MeshError as fault:
                 _log.warning("terminals were not published: %s", fault.message)
                 wait_s = RETRY_S
-            await trio.sleep(PAUSE_S)
+            await throttle(PAUSE_S)
             with trio.move_on_after(wait_s):
                 await changed.wait()
 

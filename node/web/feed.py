@@ -9,6 +9,7 @@ from typing import Any
 
 import trio
 
+from mesh.base.throttle import throttle
 from node.base.supervisor import contained
 from node.web.actions import with_item_actions, with_task_actions
 from node.web.operations import Operations
@@ -189,7 +190,7 @@ class Feed:
             with self._changes[name]() as changes:
                 for number in range(1 << 62):
                     publish({"change": number})
-                    await trio.sleep(_GAPS_S[name])
+                    await throttle(_GAPS_S[name])
                     await changes.receive()
         elif name == "status":
             await self._poll(name, partial(run, name, {"project_names": True}), publish)
@@ -203,7 +204,7 @@ class Feed:
         with self._changes[name]() as changes:
             while True:
                 publish(await read())
-                await trio.sleep(_GAPS_S.get(name, 0.25))
+                await throttle(_GAPS_S.get(name, 0.25))
                 with trio.move_on_after(wait_s) as waited:
                     await changes.receive()
                 # A task's result is stored shortly after its last state, without a notification.

@@ -20,6 +20,7 @@ import trio
 from mesh.base.clock import Now
 from mesh.base.db import Connection, Database
 from mesh.base.errors import Damaged, OurFault
+from mesh.base.throttle import throttle
 from node.base.journal import store
 from node.base.journal.events import EVENTS, stored
 from node.base.journal.store import Entry
@@ -173,7 +174,10 @@ class Journal:
             while not self._queued:
                 await self._recorded.wait()
             await self.flush()
-            await trio.sleep(RETRY_S if self._trouble else BATCH_S)
+            if self._trouble:
+                await trio.sleep(RETRY_S)
+            else:
+                await throttle(BATCH_S)
 
     async def run_pruning(self) -> None:
         """Delete old rows until cancelled."""

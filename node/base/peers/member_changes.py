@@ -11,6 +11,7 @@ from collections.abc import Callable, Collection
 import trio
 
 from mesh.base.names import NodeId
+from mesh.base.throttle import throttle
 from mesh.records.kinds import CERTIFICATE, EXPULSION, LEAVING, PRESENCE, ROTATION
 from mesh.replica.replica import Replica
 
@@ -36,6 +37,12 @@ def _states(replica: Replica) -> list[object]:
 
 async def run_member_news(replica: Replica, linked: Callable[[], Collection[NodeId]]) -> None:
     """Wake the watchers of MEMBER_CHANGED and PRESENCES_CAME, until cancelled."""
+
+    async def end_at_other_links(pause: trio.CancelScope) -> None:
+        while links == set(linked()):
+            await changes.receive()
+        pause.cancel()
+
     known: list[object] = []
     with replica.changes({PRESENCE, CERTIFICATE, EXPULSION, LEAVING, ROTATION}) as changes:
         while True:
@@ -43,6 +50,7 @@ async def run_member_news(replica: Replica, linked: Callable[[], Collection[Node
             replica.wake({PRESENCES_CAME} if states == known else {PRESENCES_CAME, MEMBER_CHANGED})
             known = states
             await changes.receive()
-            with trio.move_on_at(due_s):
-                while links == set(linked()):
-                    await changes.receive()
+            async with trio.open_nursery() as nursery:
+                nursery.start_soon(end_at_other_links, nursery.cancel_scope)
+                await throttle(max(0, due_s - trio.current_time()))
+                nursery.cancel_scope.cancel()

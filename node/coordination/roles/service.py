@@ -15,6 +15,7 @@ from mesh.base.clock import Now
 from mesh.base.errors import OurFault, Refused
 from mesh.base.names import NodeId, base32
 from mesh.base.ports import Sealer
+from mesh.base.throttle import throttle
 from mesh.records.kinds import SESSION
 from mesh.replica.kind_watchers import KindWatchers
 from mesh.replica.replica import Replica
@@ -234,7 +235,7 @@ class Roles:
                     known = sessions
                     self._readers.wake({SESSION})
                 await self._store_moved()
-                await trio.sleep(PAUSE_S)
+                await throttle(PAUSE_S)
                 await self._due.wait()
 
     async def _store_moved(self) -> None:

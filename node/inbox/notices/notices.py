@@ -18,6 +18,7 @@ import trio
 
 from mesh.base.clock import Now
 from mesh.base.errors import MeshError, OurFault
+from mesh.base.throttle import throttle
 from node.base import replies
 from node.base.config.gate_rules import SESSION_ACTS, masked, parse_rule_untrusted
 from node.base.config.project_names import names_of
@@ -242,7 +243,7 @@ class Notices:
                         self._push(notice)
                     else:
                         self._queue(notice, nursery)
-                await trio.sleep(PAUSE_S)
+                await throttle(PAUSE_S)
                 await self._changed.wait(
                     max(0.0, min(self._schedule.next_s, self._item_schedule.next_s) - self._clock().steady_s)
                 )

@@ -13,6 +13,7 @@ from hive.advice.curriculum import Work
 from mesh.base.clock import rfc3339
 from mesh.base.errors import Refused
 from mesh.base.readonly_db import read_once
+from mesh.base.throttle import throttle
 from node.base import replies
 from node.base.agents.catalog import JOB_AGENTS
 from node.base.config.settings import add_to_setting, remove_from_setting, set_setting
@@ -231,7 +232,7 @@ class _Distilling:
             while True:
                 if not self._reading.locked():  # Else an item would appear with a part of a model's proposals.
                     await self._show_items()
-                await trio.sleep(1)
+                await throttle(1)
                 await changes.receive()
 
     async def _learn(self, learn: HandlerOf[replies.Fields], call: Call) -> replies.Fields:

@@ -19,6 +19,7 @@ from hive.sharing.selection import reason_to_stay
 from hive.unit import ACCURACY, OwnDecision, Topic, scope_of
 from mesh.base.errors import MeshError, Refused
 from mesh.base.names import base32
+from mesh.base.throttle import throttle
 from node.base.config.gate_rules import format_rule
 from node.base.wakeup import Wakeup
 from node.hooks.gate.learned import ProposedLine, proposed_lines
@@ -117,7 +118,7 @@ class Proposer:
             began_s = trio.current_time()
             await self.learn()
             await self._accepted.refresh()
-            await trio.sleep(PAUSE_S + trio.current_time() - began_s)
+            await throttle(PAUSE_S + trio.current_time() - began_s)
             await self._woken.wait()
 
     async def learn(self) -> None:

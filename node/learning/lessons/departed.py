@@ -18,6 +18,7 @@ from hive.unit import APPROVE, LESSON, NOTE, Unit, short_id_of
 from mesh.base.clock import rfc3339
 from mesh.base.names import NodeId, base32, name_key
 from mesh.base.ports import Member
+from mesh.base.throttle import throttle
 from node.base import replies
 from node.base.features import Node
 from node.base.operations.call import Call
@@ -72,7 +73,7 @@ class DepartedLessons:
                 while True:
                     await self.save()
                     await self._ask()
-                    await trio.sleep(0.2 + len(self._file.state) / 200)
+                    await throttle(0.2 + len(self._file.state) / 200)
                     await changes.receive()
 
         async with trio.open_nursery() as nursery:

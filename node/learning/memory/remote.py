@@ -10,11 +10,10 @@ import os
 from collections.abc import Callable
 from dataclasses import dataclass, field
 
-import trio
-
 from mesh.base.errors import Refused
 from mesh.base.names import NodeId, TaskId
 from mesh.base.ports import Incoming, Member
+from mesh.base.throttle import throttle
 from node.base.features import Node
 from node.base.messages.memory import (
     CHUNK_BYTES,
@@ -85,7 +84,7 @@ class Exchange:
         """Ask all machines whenever something may be new, until cancelled."""
         while True:
             await self.fetch_all(FETCH_S)
-            await trio.sleep(PAUSE_S)
+            await throttle(PAUSE_S)
             is_open = any(
                 one.state == "live" and self.states.get(one.node) not in ("on", "off", "refused", None)
                 for one in self.machines()

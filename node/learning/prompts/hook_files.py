@@ -9,6 +9,7 @@ import trio
 
 from hive.knowledge.curator import Curator
 from mesh.base.errors import MeshError
+from mesh.base.throttle import throttle
 from node.base.storage.state_file import StateFile
 from node.hooks.protocol import LESSONS_FILE, TRIGGERS_FILE
 from node.learning.prompts.teacher import Teacher, triggers_of
@@ -39,7 +40,7 @@ class HookFiles:
             while True:
                 began_s = trio.current_time()
                 await self.write()
-                await trio.sleep(0.2 + 10 * (trio.current_time() - began_s))
+                await throttle(0.2 + 10 * (trio.current_time() - began_s))
                 with trio.move_on_after(REFRESH_S):
                     await changes.receive()
 

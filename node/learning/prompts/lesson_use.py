@@ -6,13 +6,13 @@ from collections.abc import Iterable
 from typing import Any
 
 import msgspec
-import trio
 from msgspec.structs import replace
 
 from hive.advice.trigger import trigger_of
 from hive.knowledge.curator import Curator
 from hive.unit import short_id_of
 from mesh.base.recent import put_newest
+from mesh.base.throttle import throttle
 from node.base.operations.call import Call
 from node.base.operations.server import HandlerOf
 from node.base.replies import Reply
@@ -85,7 +85,7 @@ class LessonUse:
                     await self._curator.trust.mute_lesson(lesson.key, muted=True)
                 self._uses[name] = replace(self._uses.get(name, Use()), latest={}, retired=True)
             await self._file.save(dict(self._uses), durable=False, if_changed=True)
-            await trio.sleep(1)
+            await throttle(1)
             await self._changed.wait()
 
     async def add_to(self, handler: HandlerOf[Reply], call: Call) -> Reply:

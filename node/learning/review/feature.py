@@ -12,6 +12,7 @@ from hive.unit import LESSON
 from mesh.base.errors import AMBIGUOUS, NOT_FOUND, MeshError, Usage
 from mesh.base.names import typed_project
 from mesh.base.printable import escaped
+from mesh.base.throttle import throttle
 from node.base.features import Feature, Node
 from node.base.journal.events import ITEMS_MAX
 from node.base.journal.journal import Journal
@@ -169,7 +170,7 @@ async def run_searching(journal: Journal, search: Callable[[], Awaitable[object]
         except MeshError as error:
             _log.warning("no insights can be found: %s", error.message)
         due_s = began_s + DAY_S
-        await trio.sleep(min(DAY_S, PAUSE_FACTOR * (trio.current_time() - began_s)))
+        await throttle(min(DAY_S, PAUSE_FACTOR * (trio.current_time() - began_s)))
 
 
 REVIEW: Feature[ReviewHandlers] = Feature(

@@ -15,6 +15,7 @@ import trio
 from mesh.base.clock import read_clock
 from mesh.base.errors import MeshError
 from mesh.base.recent import put_newest
+from mesh.base.throttle import throttle
 from node.base.agents.extras import QUOTAS
 from node.base.agents.formats import sessions_of
 from node.base.agents.registry import names_with
@@ -334,7 +335,7 @@ class Budgets:
                 self.trouble = f"the limits of the agents' hooks are not current: {error.strerror}"
             await self._follow_halted()  # After the look, whose file tells the agent's window why.
             self.has_looked.set()
-            await trio.sleep(PAUSE_S)
+            await throttle(PAUSE_S)
             with trio.move_on_after(wait_s):
                 async with trio.open_nursery() as nursery:
                     if self.is_used:

@@ -17,6 +17,7 @@ from mesh.base.codec import Malformed, decode_untrusted, encode
 from mesh.base.errors import MeshError, PeerFault
 from mesh.base.names import NodeId
 from mesh.base.ports import CHANNEL_MESSAGE_BYTES_MAX, Channels, Incoming, Member, Sealer
+from mesh.base.throttle import throttle
 from mesh.link.ticks import next_tick
 from mesh.records.kinds import ACCEPTANCE, SPEND
 from mesh.replica.replica import Replica
@@ -142,7 +143,7 @@ class Exchange:
             except MeshError as error:
                 _log.warning("the use of this machine was not published: %s", error.message)
                 next_s = trio.current_time() + RETRY_S
-            await trio.sleep(PAUSE_S)
+            await throttle(PAUSE_S)
             with trio.move_on_at(next_s):
                 await changed.wait()
 
@@ -184,7 +185,7 @@ class Exchange:
                     if one.node not in self._fetching and self._is_due(one.node, linked=True):
                         self._fetching.add(one.node)
                         nursery.start_soon(self._run_fetch, one.node)
-                await trio.sleep(pause_s(self._replica))
+                await throttle(pause_s(self._replica))
                 await changes.receive()
 
     def _is_due(self, node: NodeId, *, linked: bool) -> bool:
@@ -201,7 +202,10 @@ class Exchange:
                 if wait_s > RETRY_S:
                     self._failed.add(node)
                 self._ledger.note_change()
-                await trio.sleep(wait_s)
+                if wait_s > PAUSE_S:  # The fetch has failed.
+                    await trio.sleep(wait_s)
+                else:
+                    await throttle(wait_s)
         finally:
             self._fetching.remove(node)
 

@@ -12,6 +12,7 @@ from mesh.base.clock import Now
 from mesh.base.errors import Usage
 from mesh.base.names import base32, project_from
 from mesh.base.ports import Member
+from mesh.base.throttle import throttle
 from mesh.records.kinds import CHECKOUT, SESSION, TERMINAL, TERMINAL_ACCESS
 from mesh.records.sealing import FleetSealer
 from mesh.replica.replica import Replica
@@ -118,7 +119,7 @@ class FleetHandlers:
                 if self.on_look is not None and not call.flag("without_git"):
                     await self.on_look(True)
                 await call.event({"kind": "fleet", "fleet": self._select(call, wanted, chain(*lists.values()))})
-                await trio.sleep(WATCH_S_MIN)
+                await throttle(WATCH_S_MIN)
                 with trio.move_on_after(WATCH_S_MAX):
                     await changes.receive()
 

@@ -10,6 +10,7 @@ import trio
 
 from mesh.base.clock import Now
 from mesh.base.errors import MeshError
+from mesh.base.throttle import throttle
 from mesh.link.ticks import next_tick
 from mesh.overlay.dial_policy import TokenBucket
 from mesh.records.kinds import SESSION, Role
@@ -55,7 +56,7 @@ class SessionPublisher:
     async def _run(self, changed: trio.MemoryReceiveChannel[None]) -> None:
         rounds = TokenBucket(ROUNDS_BURST, ROUNDS_A_S, trio.current_time())
         while True:
-            await trio.sleep(rounds.wait_s(trio.current_time()))
+            await throttle(rounds.wait_s(trio.current_time()))
             now, next_look_s = self.read_clock(), RETRY_S
             members = len(self.replica.members_now.certificates)
             # A viewer may not publish records, so other machines do not see its sessions.

@@ -14,6 +14,7 @@ from mesh.base.codec import Malformed, Struct
 from mesh.base.errors import MeshError, PeerFault, Refused, Unreachable, Usage
 from mesh.base.names import NodeId, OwnerId, base32
 from mesh.base.ports import CHANNEL_MESSAGE_BYTES_MAX, Channel, Channels, Directory, Member
+from mesh.base.throttle import throttle
 from node.base import replies
 from node.base.messages.share import (
     REPEAT_S,
@@ -99,7 +100,7 @@ class ShareClient:
                     while True:
                         show(base32(machine.node), await _receive_list(channel, machine))
                         scope.deadline = trio.current_time() + 3 * REPEAT_S
-                        await trio.sleep(PAUSE_S)
+                        await throttle(PAUSE_S)
             show(base32(machine.node), [])
             await trio.sleep(REPEAT_S)
             watched.remove(base32(machine.node))

@@ -17,6 +17,7 @@ import trio
 from hive.sharing.selection import Coverage
 from mesh.base.errors import MeshError, OurFault, Usage
 from mesh.base.names import typed_project
+from mesh.base.throttle import throttle
 from mesh.records.kinds import SESSION
 from mesh.replica.replica import Replica
 from node.base.config.gate_rules import LINES_MAX, parse_rule_untrusted
@@ -101,7 +102,7 @@ class Projects:
                 if new := sorted(pair for pair in seen if not clones.has(*pair)):
                     await trio.to_thread.run_sync(note_clones, self.home.gate_dir, new)
                     self._due.set()
-                await trio.sleep(NOTING_PAUSE_S)
+                await throttle(NOTING_PAUSE_S)
                 await changes.receive()
 
     def _subjects(self) -> dict[str, set[str]]:
@@ -141,7 +142,7 @@ class Projects:
                 if (state := (self._subjects(), self._with_lessons, repositories)) != known:
                     known = state
                     await self.look()
-                await trio.sleep(PAUSE_S)
+                await throttle(PAUSE_S)
                 known = known if await self._due.wait(LOOK_S) else None
 
     async def look(self) -> None:

@@ -20,6 +20,7 @@ from mesh.base.codec import Struct
 from mesh.base.errors import PeerFault
 from mesh.base.names import NodeId, OwnerId
 from mesh.base.ports import CHANNEL_MESSAGE_BYTES_MAX, Channel, Incoming, Member
+from mesh.base.throttle import throttle
 from mesh.overlay.dial_policy import TokenBucket
 from mesh.records.kinds import SESSION
 from mesh.replica.replica import Replica
@@ -166,7 +167,7 @@ class ShareServer:
                 if not request.watch:
                     return
                 with trio.move_on_at(due_s):
-                    await trio.sleep(WATCH_PAUSE_S)
+                    await throttle(WATCH_PAUSE_S)
                     await changes.receive()
 
     async def _ask(self, asker: Member, request: AskIndex) -> IndexAnswer | Declined:

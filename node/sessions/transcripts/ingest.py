@@ -19,6 +19,7 @@ from mesh.base.clock import Now
 from mesh.base.db import Connection, Database, SqlError
 from mesh.base.errors import Damaged, MeshError, OurFault
 from mesh.base.printable import escaped
+from mesh.base.throttle import throttle
 from node.base.agents.formats import AgentFolders, sessions_of
 from node.base.agents.transcript import fit
 from node.base.supervisor import contained
@@ -127,7 +128,7 @@ class Transcripts:
         """
         if self._scan.watches.handle >= 0:
             await trio.lowlevel.wait_readable(self._scan.watches.handle)
-            await trio.sleep(GATHER_S)
+            await throttle(GATHER_S)
             pause.cancel()
 
     def follow(self, paths: Iterable[str]) -> None:

@@ -18,6 +18,7 @@ import trio
 from mesh.base.clock import shown_time
 from mesh.base.errors import MeshError, write_fault
 from mesh.base.names import NodeId
+from mesh.base.throttle import throttle
 from node.base.messages.inbox import PROBLEM
 from node.base.messages.tasks import NO_LIMIT_S
 from node.base.operations.protocol import NOTE
@@ -120,7 +121,7 @@ class GivenUpTasks:
             await self._name_long_runs(unlimited)
             pause_s = LONG_LOOK_S if unlimited else LOOK_S
             await self._changed.wait(GONE_S / 3 if sent else pause_s)
-            await trio.sleep(GATHER_S)
+            await throttle(GATHER_S)
 
     async def _name_long_runs(self, tasks: Sequence[Task]) -> None:
         before_ms = self._context.now_ms() - LONG_MS

@@ -18,6 +18,7 @@ from mesh.base.errors import MeshError
 from mesh.base.names import NodeId
 from mesh.base.ports import Member
 from mesh.base.printable import truncate
+from mesh.base.throttle import throttle
 from node.base.messages.tasks import ATTEMPT_MAX, AskCapacity
 from node.base.supervisor import contained
 from node.base.system.free_space import DISK_FREE_BYTES_MIN
@@ -80,7 +81,7 @@ class TaskMover:
                     for member in self._placement.workers():
                         nursery.start_soon(self._fill, member, waiting)
                 await self._changed.wait(LOOK_S if movable else math.inf)
-                await trio.sleep(GATHER_S)
+                await throttle(GATHER_S)
 
     def _waits(self, task: Task) -> bool:
         """Check for a task that waits, and that can be taken back now."""

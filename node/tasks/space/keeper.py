@@ -18,6 +18,7 @@ from trio.to_thread import run_sync
 from mesh.base.db import StorageFull
 from mesh.base.errors import MeshError
 from mesh.base.printable import escaped_exactly, size
+from mesh.base.throttle import throttle
 from node.base.messages.output import LeftOutput
 from node.base.storage.disk_budget import (
     CACHES,
@@ -154,7 +155,7 @@ class SpaceKeeper:
         while not signals.is_urgent and await signals.changed.wait(max(0, due_s - trio.current_time())):
             if signals.is_urgent:
                 return
-            await trio.sleep(SETTLE_S)
+            await throttle(SETTLE_S)
             await self._thin_extra_files()
             due_s = min(due_s, earliest_s)
             if trio.current_time() >= due_s or self._may_be_over():

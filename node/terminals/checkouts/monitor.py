@@ -17,6 +17,7 @@ from dataclasses import dataclass, replace
 import trio
 
 from mesh.base.errors import MeshError
+from mesh.base.throttle import throttle
 from node.base.messages.git import GitState
 from node.base.projects.work_tree import WorkTree, is_within, resolved
 from node.base.system.inotify import FolderWatches
@@ -237,7 +238,7 @@ class GitMonitor:
     async def _run_watches(self, watches: FolderWatches) -> None:
         while watches.handle >= 0:
             await trio.lowlevel.wait_readable(watches.handle)
-            await trio.sleep(_SETTLE_S)
+            await throttle(_SETTLE_S)
             changed = {folder for folder, name, _ in watches.changes() if name in _SIGNS}
             for checkout in self._checkouts.values():
                 if watches.overflowed or checkout.tree.git_dir in changed:

@@ -16,6 +16,7 @@ from dataclasses import dataclass
 
 import trio
 
+from mesh.base.throttle import throttle
 from node.base.wakeup import Wakeup
 
 _IN_MODIFY = 0x2
@@ -108,7 +109,7 @@ class OutputWatches:
                 for number, wakeup in self._watches.items():
                     if not written.isdisjoint((number, -1)):
                         wakeup.set()
-                await trio.sleep(BATCH_S)
+                await throttle(BATCH_S)
         finally:
             os.close(self._handle)
             self._handle = -1

@@ -13,6 +13,7 @@ import trio
 from hive.redaction.redact import redact_fields
 from mesh.base.clock import rfc3339
 from mesh.base.errors import MeshError
+from mesh.base.throttle import throttle
 from node.base import replies
 from node.sessions.show.tool_output import without_tool_output, without_written_text
 from node.web.ports import Changes
@@ -124,7 +125,7 @@ class WatchRoute:
                         view = await trio.to_thread.run_sync(view_of, row, turns, watched.tool_output)
                         await send(sse("session", view | terms | {"note": note}))
                     sent = now
-                await trio.sleep(PAUSE_S)
+                await throttle(PAUSE_S)
                 with trio.move_on_at(due_s):
                     await changes.receive()
 

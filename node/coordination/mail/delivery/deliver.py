@@ -9,6 +9,7 @@ from typing import Literal, Protocol
 
 import trio
 
+from mesh.base.throttle import throttle
 from node.base.agents.registry import hook_of
 from node.base.operations.caller import ProcessKey
 from node.base.supervisor import contained
@@ -300,7 +301,7 @@ class MailDelivery:
                     await trio.sleep(wait_s := RETRY_S)
                 with contained("the delivery of mail"):
                     self.history.save()
-                await trio.sleep(PAUSE_S)
+                await throttle(PAUSE_S)
                 await self._due.wait(wait_s)
 
     async def _review(self, nursery: trio.Nursery) -> float:
