@@ -17,8 +17,8 @@ if TYPE_CHECKING:
 def settle(nodes: Iterable[Node], time_s: float = 60) -> None:
     """Wait until transcripts are read, no wake-up is pending, and an owner's linked nodes have the same records.
 
-    It does not wait for other programs, such as an agent, a hook or a task's command, nor for a node's timers. Nodes
-    that are down, have a ``prefix`` or are of a released version are left out.
+    It ends each ``throttle`` at once. It does not wait for other programs, such as an agent, a hook or a task's
+    command, nor for a node's timers. Nodes that are down, have a ``prefix`` or are of a released version are left out.
 
     Raises:
         TimedOut: With what was still busy.

@@ -1,13 +1,17 @@
 """A node's half of ``settle`` (``tests/process/settle.py``). It is put into the nodes of tests only.
 
 The operation ``peers`` gets the argument ``at_rest``. With it, the node reads its transcripts, lets its tasks finish
-what they have begun, and replies with its records and with what is still busy.
+what they have begun, ends each ``throttle``, and replies with its records and with what is still busy.
 """
+
+from collections import Counter
 
 import trio
 from trio._core import wait_all_tasks_blocked  # trio.testing would load pytest into each node.
 
-from mesh.records.kinds import KINDS, SESSION, Role
+from mesh.base.crypto import digest
+from mesh.base.throttle import throttle
+from mesh.records.kinds import KINDS, PRESENCE, SESSION, Role
 from node.sessions.feature import WATCHER
 from node.sessions.publishing.session_records import register_key
 from node.sessions.status.summary import body_untrusted, published
@@ -16,6 +20,8 @@ SHORT_SLEEP_S = 0.5
 """A shorter sleep gathers changes before a loop acts on them. A longer one is a period, and no pending work."""
 POLLS = 3
 """A task that begins a short sleep this often in one place is polling for something outside the node."""
+THROTTLES_MAX = 10
+"""A task that is throttled again this often follows something that keeps changing, such as an agent's output."""
 LOOK_S = 0.01
 ROUND_S = 3.0
 """Time after which the node names its busy tasks instead of waiting for them."""
@@ -39,11 +45,15 @@ async def report(node):
         "node": replica.me.node.hex(),
         "linked": [member.node.hex() for member in linked],
         "busy": busy,
-        "records": {
-            rule.name: sorted(entry.record_id.hex()[:16] for entry in replica.entries(kind))
-            for kind, rule in KINDS.items()
-        },
+        "records": {rule.name: sorted(map(_name_of, replica.entries(kind))) for kind, rule in KINDS.items()},
     }
+
+
+def _name_of(entry):
+    if entry.kind == PRESENCE:
+        # One that repeats the last one changes nothing, and is sent only with the link's next ping.
+        return digest(entry.author, entry.body, size=8, person=b"settle").hex()
+    return entry.record_id.hex()[:16]
 
 
 def _has_unpublished_sessions(node, watcher):
@@ -59,18 +69,34 @@ def _has_unpublished_sessions(node, watcher):
 
 
 async def _wait_for_tasks():
-    """Wait until no task can run, waits for a thread or for git, or is in a short sleep; else name those that do."""
+    """Wait until no task can run, is throttled, or waits for a thread or for git; else name those that do."""
     sleeps = {}
+    ended = Counter()
     busy = {}
     with trio.move_on_after(ROUND_S):
+        await trio.sleep(LOOK_S)
         while True:
-            await trio.sleep(LOOK_S)
             await wait_all_tasks_blocked()
             # A look at all tasks is dear, and needless while one that was busy still is.
-            busy = _busy_among(busy, sleeps) or _busy_among(_all_tasks(trio.lowlevel.current_root_task()), sleeps)
+            busy = _busy_among(busy, sleeps)
             if not busy:
+                tasks = list(_all_tasks(trio.lowlevel.current_root_task()))
+                busy = _busy_among(tasks, sleeps)
+            if busy:
+                await trio.sleep(LOOK_S)
+                continue
+            # Only now, so that a pause still gathers the changes of the work that was under way.
+            throttled = [task for task in tasks if _is_throttled(task) and ended[task] < THROTTLES_MAX]
+            if not throttled:
                 return []
+            ended.update(throttled)
+            for task in throttled:
+                task._cancel_status._scope.cancel()  # The innermost scope is that of ``trio.sleep``.
     return list(busy.values()) or ["tasks that never block"]
+
+
+def _is_throttled(task):
+    return any(frame.f_code is throttle.__code__ for frame, _ in task.iter_await_frames())
 
 
 def _busy_among(tasks, sleeps):
@@ -91,6 +117,8 @@ def _work(task, sleeps):
     place = ""
     for frame, line in task.iter_await_frames():
         module, function = frame.f_globals["__name__"], frame.f_code.co_name
+        if frame.f_code is throttle.__code__:
+            return ""
         if module == "node.base.git.command" and function == "run":
             return f"git for {place}"
         if not module.startswith("trio."):

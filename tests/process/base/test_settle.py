@@ -42,6 +42,18 @@ def test_another_machine_shows_each_change_at_the_first_look(tmp_path: Path, is_
         assert shown()["status"] == "ended"
 
 
+def test_a_change_that_waits_for_a_rate_limit_is_shown_at_the_first_look(tmp_path: Path) -> None:
+    with in_process.open_fleet(tmp_path) as fleet:
+        laptop, mini = fleet.nodes
+        names = [f"mini{number}" for number in range(10)]
+        shown = []
+        for name in names:
+            mini.run("config", "set", "name", name)
+            fleet.settle()
+            shown += [peer["name"] for peer in laptop.peers() if peer["name"] != "laptop"]
+        assert shown == names
+
+
 def test_a_time_out_says_what_was_busy(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     take = Replica.take_untrusted
 
