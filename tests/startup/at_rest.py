@@ -16,10 +16,7 @@ from node.sessions.feature import WATCHER
 from node.sessions.publishing.session_records import register_key
 from node.sessions.status.summary import body_untrusted, published
 
-SHORT_SLEEP_S = 0.5
-"""A shorter sleep gathers changes before a loop acts on them. A longer one is a period, and no pending work."""
-POLLS = 3
-"""A task that begins a short sleep this often in one place is polling for something outside the node."""
+GIT_MODULE = "node.base.git.command"
 THROTTLES_MAX = 10
 """A task that is throttled again this often follows something that keeps changing, such as an agent's output."""
 LOOK_S = 0.01
@@ -70,65 +67,59 @@ def _has_unpublished_sessions(node, watcher):
 
 async def _wait_for_tasks():
     """Wait until no task can run, is throttled, or waits for a thread or for git; else name those that do."""
-    sleeps = {}
     ended = Counter()
-    busy = {}
+    working = {}
     with trio.move_on_after(ROUND_S):
         await trio.sleep(LOOK_S)
         while True:
             await wait_all_tasks_blocked()
-            # A look at all tasks is dear, and needless while one that was busy still is.
-            busy = _busy_among(busy, sleeps)
-            if not busy:
-                tasks = list(_all_tasks(trio.lowlevel.current_root_task()))
-                busy = _busy_among(tasks, sleeps)
-            if busy:
+            # A look at all tasks is dear, and needless while one that was working still is.
+            working, _ = _pending_among(working)
+            if not working:
+                working, throttled = _pending_among(_all_tasks())
+            if working:
                 await trio.sleep(LOOK_S)
                 continue
             # Only now, so that a pause still gathers the changes of the work that was under way.
-            throttled = [task for task in tasks if _is_throttled(task) and ended[task] < THROTTLES_MAX]
+            throttled = [task for task in throttled if ended[task] < THROTTLES_MAX]
             if not throttled:
                 return []
             ended.update(throttled)
             for task in throttled:
                 task._cancel_status._scope.cancel()  # The innermost scope is that of ``trio.sleep``.
-    return list(busy.values()) or ["tasks that never block"]
+    return list(working.values()) or ["tasks that never block"]
 
 
-def _is_throttled(task):
-    return any(frame.f_code is throttle.__code__ for frame, _ in task.iter_await_frames())
+def _all_tasks():
+    tasks = [trio.lowlevel.current_root_task()]
+    for task in tasks:
+        for nursery in task.child_nurseries:
+            tasks.extend(nursery.child_tasks)
+    tasks.remove(trio.lowlevel.current_task())
+    return tasks
 
 
-def _busy_among(tasks, sleeps):
-    return {task: place for task in tasks if (place := _work(task, sleeps))}
+def _pending_among(tasks):
+    """Return the blocked tasks that wait for a thread or for git, each with its place, and those that are throttled."""
+    working = {}
+    throttled = []
+    for task in tasks:
+        for frame, _ in task.iter_await_frames():
+            if frame.f_code is throttle.__code__:
+                throttled.append(task)
+            elif frame.f_code.co_name == "to_thread_run_sync":
+                working[task] = f"a thread for {_place(task)}"
+            elif frame.f_code.co_name == "run" and frame.f_globals["__name__"] == GIT_MODULE:
+                working[task] = f"git for {_place(task)}"
+    return working, throttled
 
 
-def _all_tasks(task):
-    yield task
-    for nursery in task.child_nurseries:
-        for child in nursery.child_tasks:
-            yield from _all_tasks(child)
-
-
-def _work(task, sleeps):
-    """Name the place at which a blocked task has work pending, if it has."""
-    if task is trio.lowlevel.current_task():
-        return ""
+def _place(task):
+    """Name the line that has begun what a task waits for."""
     place = ""
     for frame, line in task.iter_await_frames():
-        module, function = frame.f_globals["__name__"], frame.f_code.co_name
-        if frame.f_code is throttle.__code__:
-            return ""
-        if module == "node.base.git.command" and function == "run":
-            return f"git for {place}"
-        if not module.startswith("trio."):
-            place = f"{module}:{line}"
-        elif function == "to_thread_run_sync":
-            return f"a thread for {place}"
-        elif function == "sleep" and frame.f_locals["seconds"] <= SHORT_SLEEP_S:
-            # The frames are kept, so that no later one has the identity of an earlier one.
-            begun = sleeps.setdefault((task, place), set())
-            begun.add(frame)
-            if len(begun) < POLLS:
-                return f"a short sleep at {place}"
-    return ""
+        module = frame.f_globals["__name__"]
+        if module == GIT_MODULE or module.startswith("trio."):
+            continue
+        place = f"{module}:{line}"
+    return place
