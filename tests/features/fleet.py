@@ -172,6 +172,7 @@ class LocalNode(Node):
             patch.setattr("node.cli.commands.up.run_in_foreground", start)
             self.facts = json.loads(self._call(("up", "--json", *usual, *options), "", self.user, START_S, {}).out)
         assert "fingerprint" in self.facts, self.facts
+        self.may_probe = True
         return self
 
     def first_line(self) -> Facts:
@@ -190,6 +191,7 @@ class LocalNode(Node):
         """Run a command in this process if it can; its exit code must be ``code`` unless that is None."""
         if self._needs_process(words, environ):
             return super().run(*words, code=code, stdin=stdin, cwd=cwd, timeout_s=timeout_s, **environ)
+        self.network.before_command(words)
         return self.checked(self._call(words, stdin, cwd or self.user, timeout_s, environ), words, code)
 
     def _needs_process(self, words: Sequence[str], environ: Mapping[str, str]) -> bool:

@@ -13,6 +13,7 @@ import select
 import signal
 import subprocess
 import sys
+import threading
 import time
 from base64 import b64encode, urlsafe_b64encode
 from collections.abc import Callable, Iterator
@@ -30,7 +31,7 @@ from tests.fakes.commands import PYTHONPATH
 from tests.fakes.files import at_rest
 from tests.fakes.ports import free_port
 from tests.process import preloaded
-from tests.process.settle import settle
+from tests.process.settle import settle, try_to_settle
 from tests.queue.time_out import TimedOut
 from tests.released.old_words import words_for
 
@@ -39,6 +40,10 @@ PROGRAM = (sys.executable, "-m", "node.cli.entry")
 START_S, END_S = 120.0, 60.0
 NEAR_S = 60.0
 """Deadlines for what takes a moment: they are reached only where something is wrong, however busy the machine is."""
+SETTLE_S = 1.0
+"""Longest wait for the nodes before a command."""
+RESTLESS_S = 10.0
+"""Time for which commands do not wait for nodes that did not come to rest."""
 
 FORKED_SCRIPTS = {
     str(Path(__file__).with_name(f"{name}.py"))
@@ -103,6 +108,11 @@ def operation_of(words: tuple[str, ...]) -> tuple[str, dict[str, object]] | None
     return LISTS.get(words)
 
 
+def _only_reads(words: tuple[str, ...]) -> bool:
+    plain = tuple(word for word in words if word != "--json")
+    return plain in LISTS or "list" in plain[1:2] or "show" in plain[1:3]
+
+
 class Node:
     """One machine: a home, a user's home folder beside it, and its node while it runs."""
 
@@ -117,6 +127,9 @@ class Node:
         """False where a test needs new interpreters for the node and for ``run``: for their entries in ``/proc``, or
         their memory.
         """
+        self.may_probe = False
+        """True once the node is ready, unless a script runs it: that may count what the node does, or crash it."""
+        self._is_scripted = False
         self.facts: dict[str, Any] = {}
         self.settings = '[tasks]\nsandbox = "off"\n'
         """Of its file at the first start: what these tests run speaks to them through files outside; ``test_sandbox``
@@ -179,6 +192,7 @@ class Node:
         is a script that becomes the node, with its own words.
         """
         self.prepare_start()
+        self.may_probe = False
         if self.prefix:
             options = (*options, "--name", self.name)
         quiet = [] if discovery else ["--no-discovery"]
@@ -187,6 +201,7 @@ class Node:
         )
         if crash is not None:
             through = (str(Path(__file__).with_name("crashing.py")), *map(str, crash))
+        self._is_scripted = bool(through)
         is_forked = self._can_fork(words) and (not through or through[0] in FORKED_SCRIPTS)
         with (self.network.folder / f"{self.name}.stderr").open("ab") as said:
             if is_forked:
@@ -216,6 +231,7 @@ class Node:
         ready, _, _ = select.select([self.process.stdout], [], [], START_S)
         assert ready, f"{self.name} said nothing"
         line = self.process.stdout.readline()
+        self.may_probe = not self._is_scripted
         return json.loads(line) if line else {}
 
     def end(self, number: int | None = signal.SIGTERM) -> int:
@@ -253,6 +269,7 @@ class Node:
         ``/proc``.
         """
         if self._can_fork(line := self._line(*words)) and not preloaded.start_variables(environ):
+            self.network.before_command(words)
             command = preloaded.Forked(line[3:], self.environ | environ, cwd or self.user, namespace=self.namespace)
             self.network.begun.append(command)
         else:
@@ -261,6 +278,7 @@ class Node:
 
     def begin(self, *words: str, cwd: Path | None = None, **environ: str) -> subprocess.Popen[bytes]:
         """Begin a command that goes on, always in a new interpreter and as a child of the test."""
+        self.network.before_command(words)
         pipe = subprocess.PIPE
         command = subprocess.Popen(
             self.words(*words), env=self.environ | environ, cwd=cwd or self.user, stdin=pipe, stdout=pipe, stderr=pipe
@@ -326,6 +344,13 @@ class Node:
             self.network.secrets.update(value for key in ("link", "token") if isinstance(value := found.get(key), str))
         return found
 
+    def is_ordinary(self) -> bool:
+        """Whether the node is down, or is this version as it is, with no test of what it loads or counts."""
+        if self.process is None or self.process.poll() is not None:
+            return True
+        is_unchanged = self.program == PROGRAM and self.environ.get("PYTHONPATH") == PYTHONPATH
+        return is_unchanged and self.may_probe and self.may_fork
+
     def _calls_as_the_test(self) -> bool:
         """Whether the node gives this machine's commands the same rights as the test's own process."""
         marks = (*AGENT_MARKS, TASK_MARK)
@@ -383,6 +408,39 @@ class Network:
         self.said: list[str] = []
         self.begun: list[Process] = []
         self.secrets: set[str] = set()
+        self._has_acted = False
+        self._is_racing = False
+        self._restless_until_s = 0.0
+
+    def before_command(self, words: tuple[str, ...]) -> None:
+        """Let the nodes catch up with the earlier commands, if they can."""
+        if self._has_acted and self._may_settle():
+            self._has_acted = False
+            if not try_to_settle(self.nodes, SETTLE_S):
+                self._restless_until_s = time.monotonic() + RESTLESS_S
+        if not _only_reads(words):
+            self._has_acted = True
+
+    def _may_settle(self) -> bool:
+        if "PYTEST_CURRENT_TEST" not in os.environ:  # A benchmark would measure the wait.
+            return False
+        if self._is_racing or _is_waiting.get() or time.monotonic() < self._restless_until_s:
+            return False
+        # Commands that overlap are a race on purpose.
+        if threading.current_thread() is not threading.main_thread():
+            return False
+        if any(command.returncode is None for command in self.begun):
+            return False
+        return all(node.is_ordinary() for node in self.nodes)
+
+    @contextmanager
+    def racing(self) -> Iterator[None]:
+        """Start the commands of a block at once, although the nodes may not have caught up."""
+        self._is_racing = True
+        try:
+            yield
+        finally:
+            self._is_racing = False
 
     def node(self, name: str) -> Node:
         """Make a machine, not running yet."""
@@ -407,6 +465,7 @@ class Network:
         for node in nodes:
             until(f"{node.name} sees the others", lambda node=node: node.sees(*(o for o in nodes if o is not node)))
         settle(nodes)
+        self._has_acted = False
         return nodes
 
     def close(self) -> None:

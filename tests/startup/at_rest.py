@@ -24,16 +24,16 @@ ROUND_S = 3.0
 """Time after which the node names its busy tasks instead of waiting for them."""
 
 
-async def report(node):
-    """Catch up, and describe the node's state."""
+async def report(node, *, is_brief):
+    """Catch up, and describe the node's state. ``is_brief`` leaves out what agents and tasks can keep busy."""
     busy = []
-    watcher = node.find(WATCHER)
+    watcher = None if is_brief else node.find(WATCHER)
     if watcher is not None:
         # Without this, the pass would check the processes only if their period is over.
         watcher._due.set()
         if (await watcher.scan_once()).more:
             busy.append("reading transcripts")
-    busy += await _wait_for_tasks()
+    busy += await _wait_for_tasks(with_git=not is_brief)
     if watcher is not None and _has_unpublished_sessions(node, watcher):
         busy.append("publishing sessions")
     replica = node.replica
@@ -65,7 +65,7 @@ def _has_unpublished_sessions(node, watcher):
     return stored != {register_key(state.body): state.body for state in listed}
 
 
-async def _wait_for_tasks():
+async def _wait_for_tasks(*, with_git):
     """Wait until no task can run, is throttled, or waits for a thread or for git; else name those that do."""
     ended = Counter()
     working = {}
@@ -74,9 +74,9 @@ async def _wait_for_tasks():
         while True:
             await wait_all_tasks_blocked()
             # A look at all tasks is dear, and needless while one that was working still is.
-            working, _ = _pending_among(working)
+            working, _ = _pending_among(working, with_git)
             if not working:
-                working, throttled = _pending_among(_all_tasks())
+                working, throttled = _pending_among(_all_tasks(), with_git)
             if working:
                 await trio.sleep(LOOK_S)
                 continue
@@ -99,7 +99,7 @@ def _all_tasks():
     return tasks
 
 
-def _pending_among(tasks):
+def _pending_among(tasks, with_git):
     """Return the blocked tasks that wait for a thread or for git, each with its place, and those that are throttled."""
     working = {}
     throttled = []
@@ -109,7 +109,7 @@ def _pending_among(tasks):
                 throttled.append(task)
             elif frame.f_code.co_name == "to_thread_run_sync":
                 working[task] = f"a thread for {_place(task)}"
-            elif frame.f_code.co_name == "run" and frame.f_globals["__name__"] == GIT_MODULE:
+            elif with_git and frame.f_code.co_name == "run" and frame.f_globals["__name__"] == GIT_MODULE:
                 working[task] = f"git for {_place(task)}"
     return working, throttled
 

@@ -40,7 +40,7 @@ def _add_probe(node):
             return await list_peers(call)
         from tests.startup.at_rest import report  # Late, since some tests check what a node loads.
 
-        return await report(node)
+        return await report(node, is_brief=call.flag("brief"))
 
     node.handlers["peers"] = answer
 
