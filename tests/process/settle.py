@@ -2,8 +2,11 @@
 
 from __future__ import annotations
 
+import signal
 import time
 from collections.abc import Iterable, Mapping
+from contextlib import suppress
+from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
 from mesh.base.errors import MeshError
@@ -68,7 +71,14 @@ def _is_running(node: Node) -> bool:
 
 def _is_stopped(node: Node) -> bool:
     pid = getattr(node.process, "pid", None)  # A thread has none.
-    return pid is not None and state_and_start(pid)[0] == b"T"
+    if pid is None:
+        return False
+    # On a busy machine, the process may not have taken the signal yet.
+    with suppress(OSError, IndexError):
+        pending = Path(f"/proc/{pid}/status").read_text().partition("ShdPnd:")[2].split()[0]
+        if int(pending, 16) & (1 << (signal.SIGSTOP - 1)):
+            return True
+    return state_and_start(pid)[0] == b"T"
 
 
 def _ask_all(nodes: Iterable[Node], time_s: float, *, brief: bool = False) -> dict[str, Any]:
@@ -85,6 +95,6 @@ def _differences(reports: Mapping[str, Any]) -> list[str]:
     for name, report in reports.items():
         for other_name, other in reports.items():
             if name < other_name and other["node"] in report["linked"]:
-                kinds = [kind for kind, records in report["records"].items() if records != other["records"][kind]]
+                kinds = [kind for kind, records in report["records"].items() if records != other["records"].get(kind)]
                 found += [f"{name} and {other_name} differ in records of the kind {kind}" for kind in kinds]
     return found

@@ -38,11 +38,14 @@ async def report(node, *, is_brief):
         busy.append("publishing sessions")
     replica = node.replica
     linked = [member for member in replica.members() if member.mine and member.linked]
+    records = {}
+    if linked or not is_brief:  # Else the read is needless, and could find a damaged database before the test does.
+        records = {rule.name: sorted(map(_name_of, replica.entries(kind))) for kind, rule in KINDS.items()}
     return {
         "node": replica.me.node.hex(),
         "linked": [member.node.hex() for member in linked],
         "busy": busy,
-        "records": {rule.name: sorted(map(_name_of, replica.entries(kind))) for kind, rule in KINDS.items()},
+        "records": records,
     }
 
 
