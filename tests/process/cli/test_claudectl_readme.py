@@ -377,6 +377,7 @@ def hive_and_relay(you: Reader, one: Session) -> None:
         "the other machine lists the session", lambda: one.id[:8] in mini.run(*you.words("claudectl relay fleet")).out
     )
     until("it has the lesson", lambda: "Normalize paths first." in mini.run("claudectl", "hive", "knowledge").out)
+    you.node.let_receive(mini)
     you.fleet.on("run the full test suite").play("SAY all 12 pass")
     assert "all 12 pass" in you.sees(
         'claudectl relay delegate mac-mini "run the full test suite" --cwd ~/code/app', "--yes", cwd=you.node.user
