@@ -144,7 +144,7 @@ def open_site(folder: Path) -> Iterator[Site]:
             laptop.environ |= agents.environ
             laptop.environ |= {"OPENAI_BASE_URL": f"http://{agents.models.address}/v1", "OPENAI_API_KEY": "key"}
             with (laptop.user / ".codex/config.toml").open("a") as config:
-                config.write("request_max_retries = 0\nstream_max_retries = 0\nstream_idle_timeout_ms = 3000\n")
+                config.write("request_max_retries = 0\nstream_max_retries = 0\n")
             laptop.environ["SSL_CERT_FILE"] = str(authority.file)
             laptop.settings = (
                 f'[phone]\ninterface = "lo"\nport = {free_port()}\ncertificate = "{authority.certificate_file}"\n'
@@ -205,6 +205,9 @@ def test_the_work_ends_with_the_help_of_a_phone(site: Site, agent: str, state: s
     models = site.agents.models
     folder = repository(site.laptop, f"{agent}-{state}-{fault}".replace(" ", "-"))
     options = ("--allowedTools", "Bash(mkdir:*)") if agent == "claude" else ()
+    if (agent, fault) == ("codex", "stall"):
+        # Only here: Codex also gives up a held reply after this time.
+        options = ("-c", "model_providers.local.stream_idle_timeout_ms=3000")
     run = Run(site, folder, site.agents.terminal(agent, folder, *options))
     steps = [FIRST_STEPS[state], "SAY finished"]
     try:
