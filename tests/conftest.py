@@ -25,12 +25,12 @@ from hypothesis.internal.conjecture import providers
 from tests import effort, once  # noqa: F401 (the workers inherit its folder)
 from tests.fakes.plain_machine import hide_settings
 from tests.fakes.ports import free_port
-from tests.guards.table import names_of, read_guards
+from tests.guards.table import read_guards
 from tests.process import preloaded
 from tests.queue.deadline import NO_TIME
 from tests.queue.durations import read_slow_tests
 from tests.queue.plugin import HAS_PROBLEM
-from tests.queue.rooms import ROOMS, ROOT, rooms_of
+from tests.queue.rooms import ROOMS, ROOT, mirrors_of, rooms_of
 from tests.queue.runs import FOLDERS, RUNS, file_of, folder_of, list_files
 
 pytest_plugins = [
@@ -152,14 +152,17 @@ def pytest_addoption(parser: pytest.Parser) -> None:
     )
 
 
-def _files_of_guards(lists: str = "*") -> list[str]:
-    return sorted({file_of(guard.test) for guard in read_guards(lists)})
+def _paths_for_guards(config: pytest.Config) -> list[str]:
+    """List the files of the listed guards' tests, and where the tests of the usual guards are searched."""
+    listed = {file_of(guard.test) for guard in read_guards(config.option.remove_guards) if guard.test}
+    searched = [str(ROOT / folder) for folder in mirrors_of(config.option.remove_guards) if (ROOT / folder).exists()]
+    if config.args_source is pytest.Config.ArgsSource.ARGS:
+        searched = config.args
+    return [*searched, *(str(ROOT / file) for file in sorted(listed))]
 
 
 def _chosen_paths(options: argparse.Namespace) -> list[str]:
     """List the folders of the run that the flags choose, or a room's files in them."""
-    if options.remove_guards:
-        return [str(ROOT / file) for file in _files_of_guards(options.remove_guards)]
     folders = list(RUNS["quick"])
     if options.record_durations:
         folders = ["unit"]
@@ -168,12 +171,8 @@ def _chosen_paths(options: argparse.Namespace) -> list[str]:
     elif options.full:
         folders = [*RUNS["full"], *folders]
     paths = [f"tests/{folder}" for folder in folders]
-    further = []
-    if not options.record_durations:
-        further = [file for file in _files_of_guards() if folder_of(file) not in folders]
-    paths = [*further, *paths]
     if options.room:
-        paths = [file for file in [*further, *list_files(folders)] if options.room in rooms_of(file)]
+        paths = [file for file in list_files(folders) if options.room in rooms_of(file)]
     if not paths:
         raise pytest.UsageError("these flags choose no tests; see docs/internals/testing.md")
     return [str(ROOT / path) for path in paths]
@@ -207,7 +206,9 @@ def pytest_configure(config: pytest.Config) -> None:
         # The same examples in each run, so that no guard is noticed only by luck.
         settings.register_profile("seeded", settings.get_profile("untimed"), derandomize=True)
         settings.load_profile("seeded")
-    if config.args_source is pytest.Config.ArgsSource.TESTPATHS:
+    if config.option.remove_guards is not None:
+        config.args = _paths_for_guards(config)
+    elif config.args_source is pytest.Config.ArgsSource.TESTPATHS:
         config.args = _chosen_paths(config.option)
     preloaded.is_on = sys.platform == "linux"
     if (which := config.getoption("--agents")) and not hasattr(config, "workerinput"):
@@ -266,18 +267,16 @@ def _sort_as_named(config: pytest.Config, items: list[pytest.Item]) -> None:
 
 
 def _divide_by_duration(config: pytest.Config, items: list[pytest.Item]) -> None:
-    """Leave the slow tests out of the quick run, and the quick run out of ``--rest``."""
+    """Leave the slow tests out of the quick run, unless it is a room's, and the quick run out of ``--rest``."""
     options = config.option
     is_named = config.args_source is not pytest.Config.ArgsSource.TESTPATHS
-    takes_all = options.full or options.soak or options.record_durations or options.remove_guards
+    takes_all = options.full or options.soak or options.record_durations or options.remove_guards is not None
     if not options.rest and (is_named or takes_all):
         return
-    slow_tests = read_slow_tests(ROOT)
-    guard_tests = {guard.test for guard in read_guards()}
+    slow_tests = set() if options.room else read_slow_tests(ROOT)
     quick, rest = [], []
     for item in items:
-        is_cheap = folder_of(item.nodeid) in RUNS["quick"] and item.nodeid not in slow_tests
-        if is_cheap or names_of(item.nodeid) & guard_tests:
+        if folder_of(item.nodeid) in RUNS["quick"] and item.nodeid not in slow_tests:
             quick.append(item)
         else:
             rest.append(item)

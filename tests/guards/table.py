@@ -1,6 +1,7 @@
 """The list of guards: the places where the product refuses, withholds, saves first or runs at most once.
 
-Each TOML file of this folder lists the guards of a room. docs/internals/testing.md explains an entry.
+Each TOML file of this folder lists those guards of a room that ``usual.py`` does not find.
+docs/internals/testing.md explains an entry.
 """
 
 from __future__ import annotations
@@ -10,6 +11,7 @@ from dataclasses import dataclass
 from pathlib import Path
 
 FOLDER = Path(__file__).parent
+PACKAGES = ("mesh", "hive", "query", "node")
 
 
 @dataclass(frozen=True)
@@ -21,12 +23,14 @@ class Guard:
         code: Text that the function has once. Without ``instead``, it is the beginning of a statement.
         test: The id of a test, with or without its parameters.
         instead: What replaces ``code``. By default an ``if`` is never true, and another statement is left out.
+        spare: In place of ``test``, for one of the usual guards: why no test can notice its removal.
     """
 
     place: str
     code: str
-    test: str
+    test: str = ""
     instead: str | None = None
+    spare: str = ""
 
     @property
     def file(self) -> str:
@@ -37,12 +41,14 @@ class Guard:
         return self.place.partition(":")[2]
 
 
-def read_guards(pattern: str = "*") -> list[Guard]:
-    """Read the lists whose names match a pattern."""
-    guards = []
-    for file in sorted(FOLDER.glob(f"{pattern}.toml")):
-        guards += [Guard(**entry) for entry in tomllib.loads(file.read_text())["guard"]]
-    return guards
+def read_list(file: Path) -> list[Guard]:
+    return [Guard(**entry) for entry in tomllib.loads(file.read_text())["guard"]]
+
+
+def read_guards(source: str = "") -> list[Guard]:
+    """Read the listed guards of a file or folder of the source, or all."""
+    guards = [guard for file in sorted(FOLDER.glob("*.toml")) for guard in read_list(file)]
+    return [guard for guard in guards if guard.file.startswith(source)]
 
 
 def names_of(test: str) -> set[str]:

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from tests.guards.table import read_guards
+from tests.guards.table import FOLDER
 from tests.queue.durations import read_slow_tests
 from tests.queue.plugin import PROMISES, SPREAD
 from tests.queue.rooms import PACKAGES, ROOMS, ROOT, rooms_of
@@ -23,7 +23,7 @@ def test_every_room_has_tests(run: str):
 # node/mcp only starts the server of node/hooks.
 @pytest.mark.parametrize("room", sorted(ROOMS - {"docs", "mcp"}))
 def test_every_room_lists_its_guards(room: str):
-    assert read_guards(f"{room}*")
+    assert list(FOLDER.glob(f"{room}*.toml"))
 
 
 def test_the_record_leaves_out_only_unit_tests():

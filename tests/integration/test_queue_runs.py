@@ -13,7 +13,6 @@ import pytest
 
 from tests.fakes.commands import PYTHONPATH, ROOT
 from tests.fakes.trees import git, make_repository
-from tests.guards.table import names_of, read_guards
 from tests.queue.deadline import RECENT_S
 from tests.queue.durations import read_slow_tests
 from tests.queue.plugin import PROMISES
@@ -86,13 +85,18 @@ def test_a_deadline_leaves_out_no_promise_and_no_new_test(tmp_path: Path, left_s
     assert passed[2:] + not_finished == ["test_old.py"]
 
 
-def test_the_quick_run_and_the_rest_divide_the_tests_and_a_new_one_is_quick():
-    def collected(*flags: str) -> set[str]:
-        command = [sys.executable, "-m", "pytest", "--room=inbox", "--collect-only", "-q", *flags]
-        return {line for line in subprocess.check_output(command, cwd=ROOT, text=True).splitlines() if "::" in line}
+def collected(*flags: str) -> set[str]:
+    command = [sys.executable, "-m", "pytest", "--collect-only", "-q", *flags]
+    return {line for line in subprocess.check_output(command, cwd=ROOT, text=True).splitlines() if "::" in line}
 
-    quick, rest, everything = collected(), collected("--full", "--rest"), collected("--full")
+
+def test_a_room_s_quick_run_has_all_its_unit_tests_and_the_rest_has_the_others():
+    quick, rest, everything = (collected("--room=undo", *flags) for flags in ((), ("--full", "--rest"), ("--full",)))
     assert (quick | rest, quick & rest) == (everything, set())
-    guard_tests = {guard.test for guard in read_guards()}
-    cheap = {test for test in everything if test.startswith("tests/unit/")} - read_slow_tests(ROOT)
-    assert quick == cheap | {test for test in everything if names_of(test) & guard_tests}
+    assert quick == {test for test in everything if test.startswith("tests/unit/")}
+
+
+def test_of_the_unit_tests_only_the_recorded_ones_are_left_to_the_rest():
+    rest = collected("--full", "--rest", "tests/unit/node/undo")
+    assert rest
+    assert rest == collected("tests/unit/node/undo") & read_slow_tests(ROOT)

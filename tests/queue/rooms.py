@@ -26,3 +26,11 @@ def rooms_of(test_file: str) -> set[str]:
     """Return the rooms that a path names. Imports would not tell: most tests of whole nodes import every module."""
     folder = test_file.split("/")[1]
     return ROOMS.intersection(re.split(r"[/_.]", test_file)) | FOLDER_ROOMS.get(folder, set())
+
+
+def mirrors_of(source: str) -> tuple[str, ...]:
+    """Return the folders of unit and integration tests for the room in which a file or folder of the source lies."""
+    parts = Path(source).parts[:2]
+    if not parts or parts[0] in PACKAGES or parts[-1] not in ROOMS:
+        parts = parts[:1]
+    return tuple("/".join(("tests", kind, *parts)) for kind in ("unit", "integration"))
