@@ -79,3 +79,26 @@ def test_a_deleted_branch_comes_back_beside_a_new_one_of_its_name(tmp_path):
     assert not restore(store, copy).problems
     listed = git(top, "branch", "--format=%(refname:short) %(subject)")
     assert listed.splitlines() == ["main one", "topic one", f"topic-{copy.id} work"]
+
+
+def test_a_link_in_the_place_of_a_saved_file_is_not_read(tmp_path):
+    top = tmp_path / "shop"
+    store, copy = saved(top, {"a": "old"})
+    (top / "a").unlink()
+    write(tmp_path, {"outside": "secret"})
+    Path(copy.folder, "files/a").unlink()
+    Path(copy.folder, "files/a").symlink_to(tmp_path / "outside")
+    with pytest.raises(OurFault, match="symbolic links"):
+        restore(store, copy)
+    assert texts(top) == {}
+
+
+def test_nothing_is_written_through_a_link_that_appears_during_the_restore(tmp_path, monkeypatch):
+    top = tmp_path / "shop"
+    store, copy = saved(top, {"a": "old"})
+    (top / "a").unlink()
+    write(tmp_path, {"outside": "mine"})
+    monkeypatch.setattr("node.undo.restore.set_aside", lambda *_, **__: (top / "a").symlink_to(tmp_path / "outside"))
+    with pytest.raises(OurFault, match="File exists"):
+        restore(store, copy)
+    assert (tmp_path / "outside").read_text() == "mine"

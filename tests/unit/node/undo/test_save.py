@@ -9,14 +9,17 @@ from pathlib import Path
 import pytest
 
 from mesh.base.errors import Refused
+from node.base.projects.work_tree import WorkTree
+from node.base.system.open_at import open_file
 from node.tasks.state.set_aside import has_only_copies
 from node.undo import only_copies, save
 from node.undo.history import list_entries
-from node.undo.loss import EDITED, Limits, Loss, NotSaved
+from node.undo.loss import EDITED, Deadline, Limits, Loss, NotSaved
 from node.undo.only_copies import find_only_copies
+from node.undo.repository import Repository, matches
 from node.undo.restore import restore
 from node.undo.save import save_only_copies, set_aside
-from node.undo.snapshots import tree_store
+from node.undo.snapshots import scan, tree_store
 from node.undo.snapshots.recorder import Recorder
 from node.undo.store import list_copies
 from tests.fakes.recorded_calls import Project, texts
@@ -177,3 +180,71 @@ async def test_a_folder_that_cannot_be_listed_does_not_count_as_empty(tmp_path, 
         patch.setattr(os, "scandir", deny)
         with pytest.raises(Refused, match="cannot be read"):
             await has_only_copies(Loss([str(tmp_path)]))
+
+
+def test_a_file_that_has_just_become_a_link_is_not_compared_by_its_target(tmp_path):
+    top = make_repository(tmp_path / "shop", {"a": "committed"})
+    [entry] = Repository(WorkTree(str(top)), Deadline(600)).index(["a"])["a"]
+    status = (top / "a").lstat()
+    assert matches(str(top / "a"), status, entry, 0)
+    (top / "a").symlink_to((top / "a").rename(tmp_path / "outside"))
+    assert not matches(str(top / "a"), status, entry, 0)
+
+
+def test_a_file_that_has_just_become_a_link_does_not_bring_its_target_into_the_store(tmp_path, monkeypatch):
+    def find_and_swap(*arguments: object) -> only_copies.OnlyCopies:
+        found = find_only_copies(*arguments)
+        (tmp_path / "shop/a").unlink()
+        (tmp_path / "shop/a").symlink_to(tmp_path / "outside")
+        return found
+
+    write(tmp_path, {"shop/a": "a", "outside": "secret"})
+    monkeypatch.setattr(save, "find_only_copies", find_and_swap)
+    copy = set_aside(str(tmp_path / "undo"), Loss([str(tmp_path / "shop")]), what="rm", by="you", link=True)
+    assert [path.is_symlink() for path in Path(copy.folder).rglob("a")] == [True]
+    assert (tmp_path / "outside").stat().st_nlink == 1
+
+
+def test_a_copy_is_not_written_through_a_link_in_its_place(tmp_path, monkeypatch):
+    def plant_and_open(at: int, name: str) -> int:
+        [folder] = tmp_path.glob("undo/*.part/files")
+        (folder / name).symlink_to(tmp_path / "outside")
+        return open_file(at, name)
+
+    write(tmp_path, {"shop/a": "a", "outside": "mine"})
+    monkeypatch.setattr(save, "open_file", plant_and_open)
+    with pytest.raises(NotSaved, match="File exists"):
+        set_aside(str(tmp_path / "undo"), Loss([str(tmp_path / "shop/a")]), what="rm", by="you")
+    assert (tmp_path / "outside").read_text() == "mine"
+
+
+def test_the_target_of_a_saved_link_is_not_opened_to_be_synced(tmp_path, monkeypatch):
+    write(tmp_path, {"shop/a": "a", "outside": ""})
+    (tmp_path / "shop/link").symlink_to(tmp_path / "outside")
+    synced = set()
+    monkeypatch.setattr(os, "fsync", lambda handle: synced.add(os.fstat(handle).st_ino))
+    copy = set_aside(str(tmp_path / "undo"), Loss([str(tmp_path / "shop")]), what="rm", by="you")
+    assert next(Path(copy.folder).rglob("a")).stat().st_ino in synced
+    assert (tmp_path / "outside").stat().st_ino not in synced
+
+
+def test_a_snapshot_does_not_look_through_a_link_that_replaced_the_project(tmp_path, monkeypatch):
+    monkeypatch.setattr(scan, "TICK_NS", 0)
+    monkeypatch.setattr(scan, "COARSE_TICK_NS", 0)
+    write(tmp_path, {"code/shop/a": "a"})
+    top, store, state = tmp_path / "code/shop", tree_store.TreeStore(str(tmp_path / "undo")), scan.new_state()
+    os.close(store.lock(Deadline(600)))
+    scan.Scan(str(top), store, state, 600).run(None, [], 1_000)
+    assert list(scan.files_of(state["folders"][""])) == ["a"]
+    top.parent.rename(tmp_path / "other")  # The project's folder keeps its times.
+    top.parent.mkdir()
+    top.symlink_to(tmp_path / "other/shop")
+    scan.Scan(str(top), store, state, 600).run(None, [], 1_000)
+    assert state["folders"] == {}
+
+
+def test_the_lock_of_the_snapshots_is_not_made_through_a_link(tmp_path):
+    (tmp_path / "lock").symlink_to(tmp_path / "elsewhere")
+    with pytest.raises(OSError, match="symbolic links"):
+        tree_store.TreeStore(str(tmp_path)).lock(Deadline(600))
+    assert not (tmp_path / "elsewhere").exists()

@@ -2,15 +2,20 @@
 
 from __future__ import annotations
 
+import os
 from pathlib import Path
+
+import pytest
 
 from node.base.storage import disk_budget
 from node.base.storage.disk_budget import EXPIRED, NEVER, PROMISED, UNAPPLIED, Deletion
+from node.undo.budget_check import note_check
 from node.undo.delete_file import WantedFile, delete_file
-from node.undo.deleted import list_deleted
+from node.undo.deleted import DELETED, Deleted, list_deleted, naming
 from node.undo.history import list_entries
 from node.undo.loss import Loss
 from node.undo.output_copies import adopt
+from node.undo.renames import find_renames
 from node.undo.same_repository import SameRepository
 from node.undo.save import TASK_MARK, set_aside
 from node.undo.snapshots.prune import expire, fit_space
@@ -152,3 +157,53 @@ def test_an_entry_follows_its_renamed_project_but_not_into_a_copy(tmp_path):
     shop.top.rename(tmp_path / "renamed")
     [entry] = list_entries(shop.store, here=str(tmp_path / "copy"))
     assert entry.about.path == str(tmp_path / "renamed")
+
+
+def test_the_time_of_a_check_is_not_noted_through_a_link(tmp_path):
+    write(tmp_path, {"undo/a": "", "mine": ""})
+    os.utime(tmp_path / "mine", (5, 5))
+    (tmp_path / "undo/checked").symlink_to(tmp_path / "mine")
+    note_check(str(tmp_path / "undo"), DAY_MS)
+    assert (tmp_path / "mine").stat().st_mtime == 5
+
+
+def test_a_deletion_is_not_listed_through_a_link(tmp_path):
+    write(tmp_path, {f"undo/{DELETED}/seen": "", "mine": "mine"})
+    (tmp_path / "undo" / DELETED / "1").symlink_to(tmp_path / "mine")
+    entry = Deleted("uaaaaaaa", DAY_MS, 0, EXPIRED, "copy", "shop", "rm", ["a"], 1, 1)
+    with pytest.raises(OSError, match="symbolic links"), naming(str(tmp_path / "undo"), [entry]):
+        pass
+    assert (tmp_path / "mine").read_text() == "mine"
+
+
+def test_a_link_in_earlier_output_is_carried_over_as_a_link(tmp_path):
+    write(tmp_path, {"outside": "secret", "new/files/a": "a"})
+    link = tmp_path / "new/files/link"
+    link.symlink_to(tmp_path / "outside")
+    adopt(str(tmp_path / "undo"), str(tmp_path / "new"), {"link": link.lstat()}, path="/tree", what="", project="shop")
+    copy = adopted(tmp_path, {"newer": "2"})
+    assert Path(copy.folder, "files/link").is_symlink()
+    assert (tmp_path / "outside").stat().st_nlink == 1
+
+
+def test_an_entry_does_not_follow_its_project_through_a_link_next_door(tmp_path):
+    shop = Project(tmp_path, {"a": "a"})
+    shop.begin()
+    (tmp_path / "far").mkdir()
+    (tmp_path / "link").symlink_to(moved := shop.top.rename(tmp_path / "far/shop"))
+    assert find_renames(shop.store, [str(shop.top)], "") == {}
+    assert find_renames(shop.store, [str(shop.top)], str(moved)) == {str(shop.top): str(moved)}
+
+
+def test_a_destroyed_file_is_not_exported_through_a_link(tmp_path):
+    shop = Project(tmp_path, {"a": "work"})
+    with shop.call() as id_:
+        (shop.top / "a").unlink()
+    [entry] = list_entries(shop.store, id_)
+    entry.export(str(tmp_path / "out"))
+    assert texts(tmp_path / "out") == {"a": "work"}
+    (tmp_path / "out/a").unlink()
+    (tmp_path / "out/a").symlink_to(tmp_path / "elsewhere")
+    with pytest.raises(FileExistsError):
+        entry.export(str(tmp_path / "out"))
+    assert not (tmp_path / "elsewhere").exists()
