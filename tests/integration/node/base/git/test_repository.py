@@ -382,3 +382,15 @@ async def test_sha256_repositories_are_sent(tmp_path: Path):
 
 def test_the_suite_uses_a_real_git():
     assert json.dumps(sh(Path(sys.prefix), "--version")).startswith('"git version 2.')
+
+
+async def test_a_repository_with_a_line_break_in_its_path_is_refused(tmp_path: Path):
+    with pytest.raises(Refused, match="line break"):
+        await find_repository(own_git(tmp_path), make(tmp_path / "two\nlines", {"a": "1\n"}))
+
+
+async def test_a_repository_of_a_newer_git_is_refused_with_that_cause(tmp_path: Path):
+    sh(tmp_path, "init", "-q")
+    (tmp_path / ".git/config").write_text("[core]\nrepositoryformatversion = 1\n[extensions]\nfuture = true\n")
+    with pytest.raises(Refused, match="needs a newer git"):
+        await find_repository(own_git(tmp_path), tmp_path)

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import json
 import os
-from contextlib import asynccontextmanager
+from contextlib import asynccontextmanager, nullcontext
 from pathlib import Path
 from types import SimpleNamespace
 
@@ -14,7 +14,8 @@ from trio.testing import wait_all_tasks_blocked
 
 from mesh.base.errors import Refused
 from node.base.agents.codex import interrupt, server_dialogs
-from node.base.agents.codex.server import open_background_server
+from node.base.agents.codex import prompts as codex_prompts
+from node.base.agents.codex.server import ask_new_server, open_background_server, parse_reply_untrusted
 from node.base.agents.parts.prompts import Decision
 
 
@@ -77,3 +78,46 @@ async def test_a_background_server_of_another_user_is_told_nothing(tmp_path, mon
     with pytest.raises(Refused, match="another user"):
         async with open_background_server(tmp_path):
             pass
+
+
+def serve_thread(monkeypatch: pytest.MonkeyPatch, module: object, status: str) -> list[str]:
+    """Give a module a server whose thread keeps its status, or is missing without one; returns the methods asked."""
+    asked = []
+
+    async def ask(method: str, params: dict) -> dict:
+        asked.append(method)
+        if method == "thread/read" and not status:
+            raise Refused("Codex refused the request")
+        return {"thread": {"status": {"type": status}}, "data": [{"id": "turn"}]}
+
+    monkeypatch.setattr(module, "open_requests", lambda _: nullcontext(ask))
+    return asked
+
+
+@pytest.mark.parametrize(("status", "why"), [("active", "did not end the turn"), ("", "does not have the session")])
+async def test_an_interruption_without_effect_is_no_success(tmp_path: Path, monkeypatch, status: str, why: str):
+    serve_thread(monkeypatch, interrupt, status)
+    with pytest.raises(Refused, match=why):
+        await interrupt.interrupt_session(tmp_path, "ours", ends_commands=False)
+
+
+async def test_a_plan_is_carried_out_only_while_its_session_waits(tmp_path: Path, monkeypatch):
+    asked = serve_thread(monkeypatch, codex_prompts, "active")
+    with pytest.raises(Refused, match="no longer waits"):
+        await codex_prompts.PART.carry_out_plan(tmp_path, "ours")
+    assert "turn/start" not in asked
+    asked = serve_thread(monkeypatch, codex_prompts, "idle")
+    await codex_prompts.PART.carry_out_plan(tmp_path, "ours")
+    assert "turn/start" in asked
+
+
+def test_an_error_of_the_server_is_a_refusal_without_its_text():
+    assert parse_reply_untrusted('{"id": 2, "result": {"a": 1}}', 2) == {"a": 1}
+    with pytest.raises(Refused, match=r"^Codex refused the request$"):
+        parse_reply_untrusted('{"id": 2, "error": {"message": "a quote of the request"}}', 2)
+
+
+@pytest.mark.parametrize(("name", "why"), [("codex", "not on PATH"), ("other", "names no program")])
+async def test_a_missing_program_is_named_as_the_cause(tmp_path: Path, name: str, why: str):
+    with pytest.raises(Refused, match=why):
+        await ask_new_server(tmp_path, {"PATH": str(tmp_path)}, "config/read", {}, name)

@@ -8,6 +8,7 @@ from dataclasses import dataclass, replace
 
 import pytest
 
+from mesh.base.errors import Refused
 from node.base.agents.claude import collect as from_claude
 from node.base.agents.claude import install as claude
 from node.base.agents.codex import collect as from_codex
@@ -152,3 +153,10 @@ def test_a_permission_with_a_token_stays_at_home():
     for collect in (from_claude.collect, from_codex.collect):
         sent = collect(collector(texts, is_auto=True)).settings
         assert ("granted" in sent, TOKEN in sent) == (True, False)
+
+
+def test_denials_that_do_not_fit_on_the_command_line_are_refused_and_not_cut():
+    deny = tuple(f"Bash({number}{'x' * 1000})" for number in range(130))
+    assert len(claude.install(AgentConfig(deny=deny[:100]), TARGET).fixed_settings["permissions"]["deny"]) == 100
+    with pytest.raises(Refused, match="do not fit"):
+        claude.install(AgentConfig(deny=deny), TARGET)

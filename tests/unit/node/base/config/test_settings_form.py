@@ -10,7 +10,7 @@ from hypothesis import strategies as st
 
 from mesh.base.errors import Refused, Usage
 from node.base.config.settings import SETTINGS
-from node.base.config.settings_form import read_form, save_form
+from node.base.config.settings_form import read_form, save_form, without_secrets
 from node.base.home.paths import find_home
 from tests.fakes.commands import call_here
 
@@ -117,3 +117,8 @@ def test_every_value_as_it_is_shown_can_be_saved(home):
     shown = {row["key"]: row["value"] for row in read_form(home, {}).rows}
     assert len(save(home, shown)) == len(SETTINGS)
     assert {row["key"]: row["value"] for row in read_form(home, {}).rows if row["set"]} == shown
+
+
+def test_the_address_of_a_notice_is_masked_in_rules_that_are_no_list():
+    shown = without_secrets("rules", HOOK)
+    assert ("status=needs_you" in shown, "SECRET" in shown) == (True, False)

@@ -72,3 +72,11 @@ async def test_the_trees_that_tasks_need_outlast_each_cleanup(mirrors: Mirrors, 
     with mirrors.keeping(mirror.folder):
         await mirrors.drop_old_versions(GIT, mirror.folder, set())
     assert os.listdir(mirror.marks) == ["needed"]
+
+
+def test_a_link_to_a_folder_is_not_listed_as_a_mirror(mirrors: Mirrors, tmp_path: Path):
+    (real := mirrors.folder / "ana/real.git").mkdir(parents=True)
+    (tmp_path / "outside/shop.git").mkdir(parents=True)
+    (mirrors.folder / "ben").symlink_to(tmp_path / "outside")
+    (mirrors.folder / "ana/link.git").symlink_to(tmp_path / "outside/shop.git")
+    assert mirrors.folders() == [real]

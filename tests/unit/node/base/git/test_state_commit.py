@@ -42,3 +42,20 @@ async def test_a_state_with_another_tree_than_the_checked_one_is_refused(tmp_pat
     assert await read_state_commit(git, repo, write_state_commit(repo, state, snapshot, "a" * 40, 1), snapshot) == state
     with pytest.raises(BadTree, match="another tree"):
         await read_state_commit(git, repo, write_state_commit(repo, state, snapshot, "b" * 40, 1), snapshot)
+
+
+@pytest.mark.parametrize("entries", [b"? notes", b"H 100644 " + b"1" * 64 + b" 0\tnotes\0"], ids=["cut", "long id"])
+def test_a_state_with_an_invalid_index_entry_is_refused(entries: bytes):
+    with pytest.raises(BadTree, match="invalid index entry"):
+        parse_state_untrusted(encode(GitState((replace(TOP, entries=entries),))), id_chars=40)
+
+
+async def test_a_state_that_is_no_commit_or_too_large_is_refused(tmp_path: Path, monkeypatch: pytest.MonkeyPatch):
+    git, repo = Git(os.environ, time_limit_s=60, trusted_home=False), tmp_path / "repo"
+    make_bare(repo, sha256=False)
+    snapshot = write_commit(repo, "a" * 40, (), b"one", 1)
+    with pytest.raises(BadTree, match="not a commit"):
+        await read_state_commit(git, repo, "c" * 40, snapshot)
+    monkeypatch.setattr("node.base.git.state_commit._OUTPUT_BYTES_MAX", 100)
+    with pytest.raises(BadTree, match="too large"):
+        await read_state_commit(git, repo, write_state_commit(repo, GitState((TOP,)), snapshot, "a" * 40, 1), snapshot)

@@ -8,10 +8,12 @@ from hypothesis import strategies as st
 
 from mesh.base.errors import PeerFault, Refused
 from node.base.git.tree_check import (
+    DEPTH_MAX,
     BadTree,
     TreeEntry,
     TreeTotals,
     case_clashes,
+    check_path,
     is_git_name,
     measure,
     parse_tree_untrusted,
@@ -66,8 +68,29 @@ def test_ordinary_names_pass(name: bytes):
 
 @pytest.mark.parametrize("mode", [b"160000", b"100600", b"0", b"", b"040000", b"777777"])
 def test_unknown_modes_and_submodules_are_refused(mode: bytes):
-    with pytest.raises(BadTree):
+    with pytest.raises(BadTree, match="submodule" if mode == b"160000" else "unknown mode"):
         parse_tree_untrusted(line(mode, b"x"), id_bytes=20)
+
+
+@pytest.mark.parametrize("data", [line(b"100644", b"x")[:-1], line(b"100644", b"x" * 256)], ids=["cut", "long name"])
+def test_an_entry_that_is_cut_or_has_too_long_a_name_is_refused(data: bytes):
+    assert len(parse_tree_untrusted(line(b"100644", b"x" * 255), id_bytes=20)) == 1
+    with pytest.raises(BadTree, match="invalid entry"):
+        parse_tree_untrusted(data, id_bytes=20)
+
+
+def test_a_folder_with_too_many_entries_is_refused(monkeypatch: pytest.MonkeyPatch):
+    monkeypatch.setattr("node.base.git.tree_check.ENTRIES_MAX", 2)
+    assert len(parse_tree_untrusted(line(b"100644", b"x") * 2, id_bytes=20)) == 2
+    with pytest.raises(BadTree, match="over 2 entries"):
+        parse_tree_untrusted(line(b"100644", b"x") * 3, id_bytes=20)
+
+
+@pytest.mark.parametrize("path", [b"a\0b", b"d/" * (DEPTH_MAX + 1) + b"x"], ids=["zero byte", "deep"])
+def test_a_path_that_no_tree_can_have_is_refused(path: bytes):
+    check_path(b"d/" * DEPTH_MAX + b"x")
+    with pytest.raises(BadTree, match="forbidden path"):
+        check_path(path)
 
 
 @given(st.binary(max_size=200), st.sampled_from([20, 32]))
@@ -94,7 +117,7 @@ def test_repeated_large_files_are_counted():
 
 
 def test_depth_loops_and_long_paths_are_refused():
-    deep = {b"%d" % n: [TreeEntry(b"40000", b"d", b"%d" % (n + 1))] for n in range(100)} | {b"100": []}
+    deep = {b"%d" % n: [TreeEntry(b"40000", b"d", b"%d" % (n + 1))] for n in range(100)}
     with pytest.raises(BadTree, match="deeper"):
         measure(b"0", deep, {})
     with pytest.raises(BadTree, match="deeper"):
@@ -102,6 +125,13 @@ def test_depth_loops_and_long_paths_are_refused():
     wide = {b"%d" % n: [TreeEntry(b"40000", b"d" * 200, b"%d" % (n + 1))] for n in range(10)} | {b"10": []}
     with pytest.raises(BadTree, match="path"):
         measure(b"0", wide, {})
+
+
+def test_the_depth_of_a_folder_that_was_measured_before_counts():
+    trees = {b"r": [TreeEntry(b"40000", b"d", b"old")]}
+    assert measure(b"r", trees, {}, {b"old": TreeTotals(1, 0, DEPTH_MAX - 1, 1, ())}).depth == DEPTH_MAX
+    with pytest.raises(BadTree, match="deeper"):
+        measure(b"r", trees, {}, {b"old": TreeTotals(1, 0, DEPTH_MAX, 1, ())})
 
 
 def test_missing_parts_are_refused():

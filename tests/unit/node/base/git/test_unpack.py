@@ -115,3 +115,23 @@ async def test_names_that_would_overwrite_each_other_on_this_disk_are_refused(gi
     pack = Pack()
     with pytest.raises(Refused, match="differ only by case"):
         await take(git, tmp_path, pack, pack.of_files("Aa"), mirror)
+
+
+async def test_the_reading_of_a_tree_ends_at_too_many_entries(git, tmp_path, mirror, monkeypatch):
+    monkeypatch.setattr(unpack, "ENTRIES_MAX", 2)
+    pack = Pack()
+    commit = pack.of_files("abc")
+    with pytest.raises(BadTree, match="over 2 files and folders"):
+        await take(git, tmp_path, pack, commit, mirror)
+    assert not mirror.has_tree(commit)
+
+
+@pytest.mark.parametrize(
+    "output",
+    [b"1" * 40 + b" blob 0\n\n", b"1" * 64 + b" tree 0\n\n", b"1" * 40 + b" tree 0\n"],
+    ids=["file", "long id", "cut"],
+)
+def test_only_a_whole_tree_is_taken_for_a_folder(output: bytes):
+    assert unpack._read_trees_untrusted(b"1" * 40 + b" tree 0\n\n", 20) == {b"\x11" * 20: []}
+    with pytest.raises(BadTree, match="incomplete"):
+        unpack._read_trees_untrusted(output, 20)

@@ -104,3 +104,17 @@ def test_neither_a_link_nor_another_users_folder_is_our_own(tmp_path, monkeypatc
     assert not is_own_folder(str(tmp_path / "link"))
     monkeypatch.setattr(os, "getuid", lambda: os.geteuid() + 1)
     assert not is_own_folder(str(tmp_path / "own"))
+
+
+def test_a_link_in_place_of_the_lock_is_neither_written_nor_read(tmp_path):
+    home, other = (find_home(str(tmp_path / name), {}) for name in ("home", "other"))
+    make_home(home)
+    make_home(other)
+    target = Path(other.data_dir, "run/lock")
+    Path(home.data_dir, "run/lock").symlink_to(target)
+    target.write_text("kept")
+    with pytest.raises(OurFault, match="cannot be opened"):
+        lock_home(home)
+    assert target.read_text() == "kept"
+    with lock_home(other):
+        assert (lock_holder(home), lock_holder(other)) == (None, os.getpid())

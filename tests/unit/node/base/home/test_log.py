@@ -184,3 +184,10 @@ def test_a_full_disk_neither_stops_the_node_nor_the_log_for_good(tmp_path, monke
 def test_a_log_that_cannot_be_opened_is_one_line(tmp_path):
     with pytest.raises(OurFault, match="cannot be written"), open_log(tmp_path / "no" / "node.log", "info", 1 << 20):
         pytest.fail("opened")
+
+
+def test_the_log_is_not_written_through_a_link(tmp_path):
+    (tmp_path / "node.log").symlink_to(tmp_path / "outside")
+    with pytest.raises(OurFault, match="the log file"), open_log(tmp_path / "node.log", "info", 1 << 20):
+        pass
+    assert not (tmp_path / "outside").exists()

@@ -11,7 +11,7 @@ import pytest
 import trio
 from trio.testing import MockClock
 
-from mesh.base.errors import MeshError, Refused, Unreachable, Usage
+from mesh.base.errors import MeshError, PeerFault, Refused, Unreachable, Usage
 from mesh.base.names import NodeId, OwnerId
 from mesh.base.ports import Channels, Incoming, Member
 from node.base.messages.handoffs import Fetch
@@ -25,6 +25,7 @@ from node.base.peers import purposes
 from node.base.peers.asking import ask, ask_all
 from node.base.peers.on_demand import DIALLED_MAX, LINK_S, OnDemandChannels
 from node.base.peers.purposes import PURPOSE_HOLD, PURPOSE_ROLES, PURPOSE_SAY, PURPOSES, Purpose, refusal
+from node.base.peers.rights import must_ask_text
 from node.base.peers.serving import serve
 from node.coordination.handoffs import remote as handoffs
 from node.coordination.roles import orders as roles
@@ -149,3 +150,26 @@ async def test_an_error_of_another_machine_keeps_its_family(
     say = SayHandlers(NOTHING, NOTHING, here)
     with pytest.raises(family, match="a mistake"):
         await (say._ask_other(OTHER, ListQueued("")) if is_say else ASKERS[purpose](here, OTHER))
+
+
+async def test_a_machine_that_does_not_trust_this_one_has_refused_and_is_not_away(nursery: trio.Nursery):
+    network = FakeNetwork()
+
+    async def handler(incoming: Incoming) -> None:
+        incoming.channel.close_nowait(must_ask_text(ME))
+
+    await nursery.start(serve, network.join(OTHER.node), ALL_MINE, purposes.PURPOSE_SESSION, handler)
+    with pytest.raises(Refused, match="is not trusted there") as refused:
+        await ASKERS[purposes.PURPOSE_SESSION](network.join(ME.node), OTHER)
+    assert refused.value.reason == "withheld"
+
+
+async def test_a_reply_of_another_kind_is_a_fault_of_that_machine(nursery: trio.Nursery):
+    network = FakeNetwork()
+
+    async def handler(incoming: Incoming) -> None:
+        await incoming.channel.send(HOLD_MESSAGES.encode(AskWaiting((), "")))
+
+    await nursery.start(serve, network.join(OTHER.node), ALL_MINE, PURPOSE_HOLD, handler)
+    with pytest.raises(PeerFault, match="its answer is invalid"):
+        await ASKERS[PURPOSE_HOLD](network.join(ME.node), OTHER)

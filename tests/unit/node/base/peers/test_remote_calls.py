@@ -7,6 +7,7 @@ import warnings
 import pytest
 
 from mesh.base.codec import Malformed
+from mesh.base.errors import MeshError, PeerFault, Refused, Usage
 from mesh.base.names import NodeId
 from node.base.peers import remote_calls
 from node.base.peers.loopback import channel_pair
@@ -33,3 +34,30 @@ async def test_a_document_beyond_the_limit_is_refused(monkeypatch: pytest.Monkey
         pytest.raises(Malformed, match="too large"),
     ):
         await receive_document(server)
+
+
+@pytest.mark.parametrize(
+    ("reply", "family", "words"),
+    [
+        ({"error": {"message": "no", "exit": 5}}, Refused, "on mini: no"),
+        ({"error": {"message": "no", "exit": 2}}, Usage, "on mini: no"),
+        ({"error": {"message": "no", "exit": 1}}, PeerFault, "on mini: no"),
+        ({"args": {}}, Malformed, "no reply"),
+    ],
+)
+async def test_a_reply_without_a_result_is_an_error_of_its_family(reply: dict, family: type[MeshError], words: str):
+    caller, server = channel_pair(NodeId(bytes(16)))
+    await send_document(server, reply)
+    with pytest.raises(family, match=words):
+        await receive_reply(caller, "mini")
+
+
+async def test_a_call_without_arguments_is_not_run():
+    async def run(args: dict) -> dict:
+        return {"result": {}}
+
+    caller, server = channel_pair(NodeId(bytes(16)))
+    await send_document(caller, {"event": {}})
+    await serve_call(server, "show", run)
+    with pytest.raises(MeshError, match="the arguments are missing"):
+        await receive_reply(caller, "mini")

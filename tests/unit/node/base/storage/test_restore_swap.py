@@ -5,6 +5,8 @@ from __future__ import annotations
 import time
 from pathlib import Path
 
+import pytest
+
 from node.base.home.paths import find_home
 from node.base.storage.replaced_files import delete_old_replaced, erase_in_replaced
 from node.base.storage.restore_swap import REPLACED_TIME, copy_private, finish_restore, names_below
@@ -47,3 +49,12 @@ async def test_a_forgotten_lesson_stays_in_no_replaced_database(tmp_path: Path):
     write(folder, dict.fromkeys(("hive.db", "journal.db", "sessions.db-wal", "spend.db"), "the lesson"))
     await erase_in_replaced(find_home(str(tmp_path), {}), frozenset({b"lesson"}))
     assert names_below(str(folder)) == ["spend.db"]
+
+
+def test_a_private_copy_is_not_written_through_a_link(tmp_path: Path):
+    (tmp_path / "key").write_text("private")
+    (tmp_path / "outside").write_text("kept")
+    (tmp_path / "copy").symlink_to(tmp_path / "outside")
+    with pytest.raises(OSError, match="symbolic links"):
+        copy_private(str(tmp_path / "key"), str(tmp_path / "copy"))
+    assert (tmp_path / "outside").read_text() == "kept"

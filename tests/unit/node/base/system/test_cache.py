@@ -32,3 +32,11 @@ def test_a_folder_deeper_than_programs_can_count_is_measured(tmp_path: Path):
         assert measure(top).size_bytes >= 5_000
     finally:
         subprocess.run(["rm", "-r", str(top)], check=True)
+
+
+def test_the_folder_behind_a_link_is_not_counted(tmp_path: Path):
+    for name in ("in", "outside"):
+        (tmp_path / name).mkdir()
+    (tmp_path / "outside" / "large").write_bytes(os.urandom(100_000))
+    (tmp_path / "in" / "link").symlink_to(tmp_path / "outside")
+    assert measure(tmp_path / "in").size_bytes < 20_000

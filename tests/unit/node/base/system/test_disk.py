@@ -60,3 +60,12 @@ def test_new_folders_are_private_and_durable(tmp_path: Path, monkeypatch: pytest
 def test_a_locked_folder_has_no_second_writer(tmp_path: Path) -> None:
     with Descriptor(lock_folder(str(tmp_path), 0.004)), pytest.raises(TimeoutError):
         lock_folder(str(tmp_path), 0.004)
+
+
+def test_a_link_at_the_temporary_name_is_not_followed(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(os, "urandom", bytes)
+    (tmp_path / "outside").write_text("kept")
+    (tmp_path / "file.000000000000.tmp").symlink_to(tmp_path / "outside")
+    with pytest.raises(FileExistsError):
+        replace_file(tmp_path / "file", b"new", durable=False)
+    assert (tmp_path / "outside").read_text() == "kept"

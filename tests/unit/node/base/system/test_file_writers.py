@@ -3,6 +3,8 @@
 from __future__ import annotations
 
 import os
+import subprocess
+import sys
 import threading
 from pathlib import Path
 
@@ -37,3 +39,14 @@ def test_a_search_that_hangs_does_not_pass_for_one_without_writers(monkeypatch: 
             find_writers(["log"])
     finally:
         over.set()
+
+
+def test_a_link_to_a_locked_database_has_no_writer(tmp_path: Path):
+    database, link = paths = [str(tmp_path / name) for name in ("shop.db", "link.db")]
+    os.symlink(database, link)
+    lock = "import fcntl, sys; f = open(sys.argv[1], 'w'); fcntl.lockf(f, fcntl.LOCK_EX); print(); sys.stdin.read()"
+    with subprocess.Popen(
+        [sys.executable, "-ISuc", lock, database], stdin=subprocess.PIPE, stdout=subprocess.PIPE
+    ) as writer:
+        writer.stdout.readline()
+        assert list(find_writers(paths, paths)) == [database]

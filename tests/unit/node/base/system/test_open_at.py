@@ -7,7 +7,16 @@ from pathlib import Path
 
 import pytest
 
-from node.base.system.open_at import inode_of, open_fifo, open_file, open_folder, open_inner, read_file
+from node.base.system.open_at import (
+    create_file,
+    inode_of,
+    open_fifo,
+    open_file,
+    open_folder,
+    open_inner,
+    open_parent,
+    read_file,
+)
 
 ANY_OF_THEM = "No such|Not a directory|symbolic|another kind|another directory|Is a dir|No such device"
 
@@ -51,3 +60,21 @@ def test_a_folder_is_known_by_its_inode_and_its_parent_is_no_link(tmp_path: Path
     with pytest.raises(OSError, match=ANY_OF_THEM):
         open_folder(tmp_path / "b" / "task")
     assert inode_of(tmp_path / "b" / "task") == 0
+
+
+def test_a_parent_is_not_opened_below_a_link(tmp_path: Path):
+    (tmp_path / "home" / "tasks").mkdir(parents=True)
+    (tmp_path / "link").symlink_to(tmp_path / "home")
+    os.close(open_parent(tmp_path / "home" / "tasks" / "one"))
+    with pytest.raises(OSError, match=r"Not a directory|symbolic"):
+        open_parent(tmp_path / "link" / "tasks" / "one")
+
+
+def test_a_new_file_is_not_written_into_a_hard_link(tmp_path: Path):
+    (tmp_path / "outside").write_text("kept")
+    os.link(tmp_path / "outside", tmp_path / "new")
+    at = open_folder(tmp_path)
+    with pytest.raises(FileExistsError), create_file(at, "new") as file:
+        file.write(b"lost")
+    os.close(at)
+    assert (tmp_path / "outside").read_text() == "kept"

@@ -5,12 +5,14 @@ from __future__ import annotations
 import logging
 import os
 import tempfile
+from contextlib import suppress
 from pathlib import Path
 
 import pytest
 import trio
 
-from node.base.system.open_at import inode_of
+from node.base.system import remove
+from node.base.system.open_at import inode_of, open_inner
 from node.base.system.remove import remove_folder, remove_parts
 
 
@@ -71,6 +73,7 @@ async def test_a_link_is_never_followed(tmp_path: Path, place: str):
             (tasks / "task" / "tree").symlink_to(victim / "tree")
     await remove_parts(tasks / "task", ("tree",))
     assert (victim / "tree" / "precious").is_dir()
+    assert not (tasks / "task" / "tree").is_symlink()
     await remove_folder(tasks / "task")
     assert (victim / "tree" / "precious").is_dir()
     assert (victim / "task" / "tree" / "precious").is_dir()
@@ -95,3 +98,25 @@ async def test_a_folder_directly_below_a_mount_point_goes():
     with tempfile.TemporaryDirectory(dir="/dev/shm") as folder:
         await remove_folder(Path(folder))
         assert not await trio.Path(folder).exists()
+
+
+@pytest.mark.parametrize("is_linux", sorted({False, remove.LINUX}))
+async def test_a_link_that_replaces_a_closed_folder_opens_no_other_one(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, is_linux: bool
+):
+    tree, victim = tmp_path / "task" / "tree", tmp_path / "victim"
+    tree.mkdir(parents=True)
+    victim.mkdir(0o500)
+
+    def replace_then_open(at: int, name: str, inode: int) -> int:
+        if name == "tree" and not tree.is_symlink():
+            tree.rmdir()
+            tree.symlink_to(victim)
+            raise PermissionError
+        return open_inner(at, name, inode)
+
+    monkeypatch.setattr(remove, "open_inner", replace_then_open)
+    monkeypatch.setattr(remove, "LINUX", is_linux)
+    with suppress(ValueError, NotImplementedError):  # Linux cannot change the mode of a link, as macOS does.
+        await remove_parts(tree.parent, ("tree",))
+    assert (tree.is_symlink(), victim.stat().st_mode & 0o777) == (True, 0o500)
