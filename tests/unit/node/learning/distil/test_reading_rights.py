@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from dataclasses import replace
 from pathlib import Path
 from types import SimpleNamespace
 from unittest.mock import Mock
@@ -14,6 +15,7 @@ from hive.knowledge.curator import Curator
 from hive.unit import LESSON, Finding
 from mesh.base.errors import Refused, Unreachable
 from node.base.agents.task_events import AgentFinished
+from node.base.operations.call import Call
 from node.hooks.provider import provider_hash
 from node.learning.distil import agent
 from node.learning.distil.agent import ask_agent
@@ -26,7 +28,7 @@ from node.learning.observe.observer import _prepared
 from node.sessions.transcripts.store import PromptDecision
 from node.tasks.feature import TASKS
 from tests.fakes.desks import Services, returning
-from tests.fakes.secrets import CANARY
+from tests.fakes.secrets import CANARY, SHAPES
 
 
 @pytest.mark.parametrize("cause", ["no_login", "limit"])
@@ -137,3 +139,38 @@ def test_a_secret_in_an_answered_call_is_not_stored() -> None:
     decision = PromptDecision(b"", "claude", "ana", "", "shop", "Bash", f"login password={CANARY}", "allow", 1)
     subject = _prepared(decision, "")[0].subject
     assert ("login" in subject, CANARY in subject) == (True, False)
+
+
+@pytest.mark.parametrize(("cause", "runs"), [("no_agent", ""), ("no_login", "auth status\n")])
+async def test_an_agent_that_is_missing_or_logged_out_gets_no_prompt(tmp_path: Path, cause: str, runs: str) -> None:
+    program, log = tmp_path / "claude", tmp_path / "log"
+    log.touch()
+    if cause == "no_login":
+        program.write_text(f'#!/bin/sh\necho "$@" >> "{log}"\nexit 1\n')
+        program.chmod(0o700)
+    context = SimpleNamespace(
+        me=None,
+        wait_of_planned=lambda *_: None,
+        environment={"HOME": str(tmp_path), "PATH": str(tmp_path)},
+        settings=SimpleNamespace(programs={"claude": str(program)}, token_file=""),
+        directory=SimpleNamespace(me=SimpleNamespace(name="laptop")),
+        folder=tmp_path,
+        now_ms=int,
+    )
+    with pytest.raises(Refused) as refused:
+        await ask_agent(Services({TASKS: SimpleNamespace(context=context)}), "claude", "shop", "hi")
+    assert (refused.value.reason, log.read_text()) == (cause, runs)
+
+
+async def test_no_reading_is_offered_while_lessons_are_off() -> None:
+    node = Services(live=SimpleNamespace(current=SimpleNamespace(hive_lessons=False)))
+    with pytest.raises(Refused, match="lessons are off"):
+        await _Distilling.messages(SimpleNamespace(_node=node), Call("", {"cwd": "/"}))
+
+
+def test_a_secret_in_the_name_of_a_branch_or_tool_is_not_stored(tmp_path: Path) -> None:
+    (tmp_path / ".git").mkdir()
+    (tmp_path / ".git/HEAD").write_text(f"ref: refs/heads/fix/{SHAPES[0]}\n")
+    decision = PromptDecision(b"", "claude", "ana", "", "shop", f"mcp/{SHAPES[0]}", "make", "allow", 1)
+    stored = _prepared(replace(decision, cwd=str(tmp_path)), "")[0]
+    assert (stored.branch[:4], stored.tool[:4], SHAPES[0] in stored.branch + stored.tool) == ("fix/", "mcp/", False)

@@ -20,8 +20,8 @@ from node.base.storage.checksummed import read_object, write_object
 from node.hooks.provider import note_provider, provider_hash, session_entry
 from node.learning.distil import history
 from node.learning.distil.consent import SESSIONS_MIN, MessageConsent
-from node.learning.distil.distiller import SessionDistiller
-from node.learning.distil.effects import LessonEffects
+from node.learning.distil.distiller import RUNS_MAX, SessionDistiller
+from node.learning.distil.effects import Effect, LessonEffects
 from node.learning.distil.history import PastSessions
 from node.learning.distil.logins import ReadingLogin
 from node.learning.distil.proposals import WEEK_MS, LessonProposals
@@ -186,6 +186,8 @@ async def test_the_tenth_session_brings_one_offer_and_a_no_is_not_asked_again(ow
     assert "10 may have used another provider" in offer.text
     assert re.search(r"about \$0\.\d\d", offer.text)
     assert await owner.look(owner.session(BUMP)) == [offer]
+    with pytest.raises(Refused, match="answer with 'yes'"):
+        await offer.settle("", "maybe later")
     assert await owner.answer(offer, "no") == []
     owner.restart()
     assert await owner.look(*owner.history()) == []
@@ -324,6 +326,8 @@ async def test_a_vanished_work_tree_counts_if_it_was_recorded_and_is_asked_about
     owner.restart()
     (folders,) = await owner.look(*(owner.session("in a lost tree", folder=trees / name) for name in "abc"))
     assert f"1. shop: a, b, c in {trees}" in folders.text
+    with pytest.raises(Refused, match="tick one project"):
+        await folders.settle("", "1: unknown")
     (offer,) = await owner.answer(folders, "", "shop")
     assert "in 14 of your sessions" in offer.text
     await owner.answer(offer, "yes")
@@ -431,6 +435,8 @@ async def test_an_old_consent_sends_no_new_kind_of_data_until_it_is_widened(owne
 
     await owner.consent.offer_now(owner.readable.project)
     wider = next(item for item in owner.inbox.values() if "read more" in item.what)
+    with pytest.raises(Refused, match="answer with 'yes' or 'no'"):
+        await wider.settle("", "maybe later")
     assert ("earlier yes still applies" in await wider.settle(answer, "")) == (answer == "no")
     assert await owner.consent.offer_now(owner.readable.project) is None
     await owner.look(owner.session("one more session", provider=""))
@@ -468,8 +474,41 @@ async def test_repeats_are_counted_before_and_since_and_a_failing_lesson_is_one_
     assert "It was said in 10 of 11 sessions before, 2 of 4 since." in item.text
     assert (owner.counts("Use no dashes."), owner.lesson("Use no dashes.").positive) == ("said in 2 of 16 sessions", 2)
     assert [owner.effects.works(owner.lesson(text).lesson) for text in both] == [False, True]
+    with pytest.raises(Refused, match="the lesson's new text"):
+        await item.settle("", "ok")
     assert await owner.answer(item, option) == []
     assert owner.in_use() == {new_text, NOTES_RULE}
+
+
+async def test_a_trigger_needs_a_command(owner):
+    lesson = await owner.machine.curator.teach(Statement(BUMP_RULE))
+    settle = partial(owner.repeated._settle, lesson.unit, Effect(), "trigger")
+    with pytest.raises(Refused, match="name the command"):
+        await settle("")
+    assert owner.in_use() == {BUMP_RULE}
+    await settle("git push")
+    assert owner.in_use() == {f"When you run `git push`: {BUMP_RULE}"}
+
+
+async def test_a_short_word_does_not_become_the_text_of_a_lesson(owner):
+    (item,) = await owner.look(owner.session(BUMP, "Never use tabs here."))
+    with pytest.raises(Refused, match="the lesson's new text"):
+        await item.settle("", "ok")
+    assert owner.in_use() == set()
+    await item.settle("", "Indent with spaces only.")
+    assert owner.in_use() == {"Indent with spaces only."}
+
+
+async def test_no_model_is_asked_past_the_runs_of_a_day(owner):
+    owner.agreed = ["shop"]
+    for _ in range(RUNS_MAX):
+        await owner.recurring.distiller.run("claude", "shop", "an earlier question", owner.login.provider)
+    await owner.look(owner.session(BUMP, provider=""))
+    assert f"have run {RUNS_MAX} times" in owner.recurring.progress(owner.readable).trouble
+    assert len(owner.prompts) == RUNS_MAX
+    owner.wait(DAY_MS)
+    await owner.look()
+    assert BUMP in owner.prompts[-1]
 
 
 async def test_one_false_citation_among_true_ones_loses_no_proposal(owner):

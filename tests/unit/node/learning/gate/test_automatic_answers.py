@@ -8,17 +8,23 @@ from types import SimpleNamespace
 
 import pytest
 
+from hive.knowledge.by_hand import Statement
 from hive.knowledge.curator import Curator
 from mesh.base.clock import Now
+from mesh.base.errors import Refused
+from node.hooks.gate.learned import ProposedLine
+from node.learning.gate.accepted_lines import PROJECTS_MAX, GateState
 from node.learning.gate.decisions import Decision
 from node.learning.gate.evidence import Evidence
 from node.learning.gate.gate import Gate
 from node.learning.gate.prompt import ModelAnswer, Prompt
 from node.learning.gate.propose_lines import Proposer
 from tests.fakes.desks import NO_JOURNAL, Asked, returning
+from tests.fakes.secrets import SHAPES
 
 PROMPT = Prompt("claude", "s1", "shop", "/shop", "Bash", "make", {"command": "make"})
 FOUND = Evidence(PROMPT, SimpleNamespace(score=0, because=(), cautioners=()))
+LINE = ProposedLine("key", "allow command=make", "allow", "shop", "Bash", "make", "You said yes.", frozenset())
 
 
 def gate_of(folder: Path, mode: str = "auto") -> Gate:
@@ -54,3 +60,25 @@ async def test_the_starter_lines_hold_only_after_a_yes(tmp_path: Path, curator: 
     for accepted in (False, True):
         await Proposer(gate, curator, Asked(), list, None)._settle_starter("shop", accepted)
         assert bool(gate.lines.state.lines) == accepted
+
+
+def test_the_projects_with_a_mode_have_a_bound() -> None:
+    full = GateState(modes={f"p{number}": "auto" for number in range(PROJECTS_MAX)})
+    with pytest.raises(Refused, match="projects can have a mode"):
+        full.with_mode("shop", "auto")
+    assert full.with_mode("p0", "off").modes["p0"] == "off"
+
+
+def test_a_proposal_names_its_repository_without_a_secret(tmp_path: Path, curator: Curator) -> None:
+    line = replace(LINE, repositories=(f"/clones/{SHAPES[0]}/shop/.git",))
+    advice = str(Proposer(gate_of(tmp_path), curator, Asked(), list, None)._proposal(line).advice)
+    assert ("it applies to /clones/" in advice, SHAPES[0] in advice) == (True, False)
+
+
+async def test_a_line_cannot_be_accepted_after_its_lesson_was_forgotten(tmp_path: Path, curator: Curator) -> None:
+    gate, lesson = gate_of(tmp_path), await curator.teach(Statement("", "approve", "Bash", "make"))
+    proposal = Proposer(gate, curator, Asked(), list, None)._proposal(replace(LINE, lessons=frozenset({lesson.key})))
+    await curator.forget_all([lesson])
+    with pytest.raises(Refused, match="was forgotten"):
+        await proposal.settle(True)
+    assert gate.lines.state.lines == ()

@@ -10,8 +10,8 @@ from pathlib import Path
 
 import pytest
 
-from mesh.base.codec import Malformed
-from node.base.messages.memory import ENTRIES_MAX, Entry, NotedRepository
+from mesh.base.codec import Malformed, encode
+from node.base.messages.memory import ENTRIES_MAX, NOTE_BYTES_MAX, Entry, Notebook, NotedRepository
 from node.learning.memory import merge
 from node.learning.memory.folders import folder_name, read_folder
 from node.learning.memory.merge import INDEX, Author, Layout, Notes, lines_of
@@ -244,6 +244,19 @@ def test_a_note_without_room_is_left_out() -> None:
 def test_a_name_that_leaves_the_folder_or_hides_lines_is_refused(name: str) -> None:
     with pytest.raises(Malformed):
         merge.unpack_untrusted(merge.pack(SHOP, Notes(merge.by_id([Entry(name, "a\nb", 0, "", b"")]))))
+
+
+@pytest.mark.parametrize(
+    "book",
+    [
+        Notebook(NotedRepository("../shop", "", "shop"), (), b""),
+        Notebook(SHOP, (), b"cut"),
+        Notebook(SHOP, tuple(Entry(f"{n}.md", "a" * NOTE_BYTES_MAX, 0, "", b"") for n in range(17)), b""),
+    ],
+)
+def test_a_notebook_with_a_wrong_key_a_cut_removal_or_too_much_text_is_refused(book: Notebook) -> None:
+    with pytest.raises(Malformed, match="a notebook is invalid"):
+        merge.unpack_untrusted(encode(book))
 
 
 def test_folder_names_are_those_of_claude_code() -> None:

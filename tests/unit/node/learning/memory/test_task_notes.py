@@ -15,6 +15,7 @@ from node.learning.memory import folders, merge, notebooks, store
 from node.learning.memory.task_notes import TaskNotes
 from node.tasks.state.agent_notes import GIVEN_NOTES
 from node.undo.store import list_copies
+from tests.fakes.secrets import SHAPES
 
 
 def test_a_change_that_cannot_wait_is_saved_for_undo(tmp_path: Path, monkeypatch: pytest.MonkeyPatch):
@@ -24,6 +25,7 @@ def test_a_change_that_cannot_wait_is_saved_for_undo(tmp_path: Path, monkeypatch
     memory.mkdir(parents=True)
     (memory / folders.MARKER).touch()
     (memory / "cents.md").write_text("In whole cents.\n")
+    (memory / f"key {SHAPES[0]}.md").write_text("Named after a secret.\n")
     (folder / GIVEN_NOTES).write_bytes(merge.pack(NotedRepository("o0123456789ab", "", "shop"), merge.Notes()))
     context: Any = SimpleNamespace(folder_of=lambda key: folder, undo_dir=tmp_path / "undo", tell_set_aside=told.append)
     task: Any = SimpleNamespace(key=SimpleNamespace(task=bytes(16), attempt=1), text_id="abcdefgh", terminal=None)
@@ -33,3 +35,4 @@ def test_a_change_that_cannot_wait_is_saved_for_undo(tmp_path: Path, monkeypatch
     [copy] = list_copies(str(context.undo_dir))
     assert [path.read_text() for path in Path(copy.folder).rglob("cents.md")] == ["In whole cents.\n"]
     assert f"hivemesh undo {copy.id}" in told[0]
+    assert ("its note 'key " in told[0], SHAPES[0] in told[0]) == (True, False)

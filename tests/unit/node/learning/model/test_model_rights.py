@@ -10,10 +10,11 @@ from mesh.base.errors import Refused
 from node.base.config.model_endpoint import Endpoint
 from node.learning.gate.prompt import Prompt
 from node.learning.model.adviser import Adviser
-from node.learning.model.chat import Question, Reply
+from node.learning.model.chat import Question, Reply, parse_reply_untrusted
 from node.learning.model.client import find_models
 from node.learning.model.drill import CASES
 from node.learning.model.state import ModelState, fingerprint, read_state
+from tests.fakes.chat_server import completion
 from tests.fakes.desks import returning
 from tests.fakes.secrets import CANARY
 
@@ -89,3 +90,19 @@ def test_a_pass_holds_only_for_the_model_that_passed() -> None:
 async def test_a_cloud_model_of_a_local_server_is_not_offered_as_local(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr("node.learning.model.client.list_models", returning(["large:cloud", "small"]))
     assert [one.model for one in await find_models([1])] == ["small"]
+
+
+async def test_a_second_drill_is_refused_while_one_runs(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    model, adviser = Model(monkeypatch), Adviser(str(tmp_path), lambda: REMOTE)
+
+    async def drill_again(_: object) -> None:
+        with pytest.raises(Refused, match="already running"):
+            await adviser.drill(None, ignore)
+
+    assert (await adviser.drill(REMOTE.disclosure, drill_again))["passed"]
+    assert len(model.asked) == 1 + len(CASES)
+
+
+def test_a_secret_in_a_models_reason_is_not_passed_on() -> None:
+    reply = parse_reply_untrusted(completion(f'{{"verdict": "deny", "reason": "it has password={CANARY}"}}'))
+    assert (reply.reason.startswith("it has"), CANARY in reply.reason) == (True, False)

@@ -13,6 +13,7 @@ from node.base.messages.sync import FILE_BYTES_MAX, Offer, OfferedFile
 from node.learning.skills import library
 from node.learning.skills.repeats import find_repeats
 from tests.fakes.conversation import KEY
+from tests.fakes.secrets import SHAPES
 
 MAIN = OfferedFile("SKILL.md", b"Do it.\n")
 
@@ -76,8 +77,23 @@ def test_links_secrets_and_large_files_stay_with_their_reason(tmp_path):
         "commands/dotfile": "Do it.",
     }
     assert sum(bool(one.withheld) for one in entries) == 6
-    with pytest.raises(Refused):
-        library.read_offer(folder, "commands/../../dotfiles/a")
+    for name in ("a", "missing"):  # The cause does not tell which files exist outside.
+        with pytest.raises(Refused, match="its name is not made of plain letters"):
+            library.read_offer(folder, f"commands/../../dotfiles/{name}")
+
+
+def test_the_reason_for_a_withheld_skill_quotes_no_secret(tmp_path):
+    put(put(tmp_path / "skills/a/SKILL.md").with_name(f"key {SHAPES[0]}.md"))
+    [entry] = library.list_entries(tmp_path)
+    assert ("seems to contain a secret" in entry.withheld, SHAPES[0] in entry.withheld) == (True, False)
+
+
+def test_an_installation_does_not_replace_a_command_beyond_those_listed(tmp_path, monkeypatch):
+    monkeypatch.setattr(library, "ENTRIES_MAX", 0)
+    mine = put(tmp_path / "commands/a.md", "mine")
+    with pytest.raises(Refused, match="exists already"):
+        library.install(tmp_path, library.command_offer("commands/a", b"theirs"))
+    assert mine.read_text() == "mine"
 
 
 def test_an_installation_replaces_nothing_and_follows_no_inner_link(tmp_path):

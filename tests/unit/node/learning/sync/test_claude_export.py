@@ -181,6 +181,7 @@ def test_unreadable_settings_are_refused_with_the_cause(tmp_path: Path) -> None:
         b'{"a": 1,\n}': "comma",
         "{}".encode("utf-16"): "UTF-16",
         b"[]": "no JSON object",
+        b'{"permissions": []}': '"permissions" that is no object',
     }
     for data, cause in (causes | {b'{"permissions": {"deny": "x"}}': "no list", b" " * (2 << 20): "larger"}).items():
         (tmp_path / "settings.json").write_bytes(data)
@@ -228,3 +229,38 @@ def test_links_are_followed_into_dotfiles_but_not_out_of_a_project(tmp_path: Pat
     assert "local" in (app / "AGENTS.md").read_text()
     undo(tmp_path)
     assert (sorted(os.listdir(app)), target.read_text()) == (["AGENTS.md", "CLAUDE.md"], "mine\n")
+
+
+def test_a_broken_link_is_not_written_through(tmp_path: Path) -> None:
+    (tmp_path / "CLAUDE.md").symlink_to(tmp_path / "gone")
+    with pytest.raises(Refused, match="broken symbolic link"):
+        export(tmp_path, note("one"))
+    assert not (tmp_path / "gone").exists()
+
+
+def test_a_text_becomes_no_rule() -> None:
+    with pytest.raises(Refused, match="no permission"):
+        rule_of(note("one"))
+
+
+@pytest.mark.parametrize("state", ["contested", "muted", "stale"])
+def test_an_accepted_lesson_that_is_out_of_use_is_not_exported(state: str) -> None:
+    for convert, one in ((note_of, note("one")), (rule_of, lesson("make lint"))):
+        one.state = state
+        with pytest.raises(Refused, match=f"it is {state}"):
+            convert(one)
+
+
+@pytest.mark.parametrize(("bound", "cause"), [("lessons", "more than 1 lessons"), ("bytes", "would be larger")])
+def test_an_export_does_not_grow_a_file_past_its_bounds(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, bound: str, cause: str
+) -> None:
+    export(tmp_path, note("one"))
+    before = (tmp_path / "CLAUDE.md").read_bytes()
+    if bound == "lessons":
+        monkeypatch.setattr("node.learning.sync.export.COPIES_MAX", 1)
+    else:
+        monkeypatch.setattr(files, "FILE_BYTES_MAX", len(before))
+    with pytest.raises(Refused, match=cause):
+        export(tmp_path, note("two"))
+    assert (tmp_path / "CLAUDE.md").read_bytes() == before

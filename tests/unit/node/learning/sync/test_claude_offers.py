@@ -241,3 +241,57 @@ def test_allowances_come_and_go_only_with_their_denials(tmp_path: Path) -> None:
     sent.write_text(json.dumps({"permissions": {**permissions, "deny": [f"Bash(git push {TOKEN})"]}}))
     offers, withheld = collect(sent.parent, ["rules"], ())
     assert (offers, "deny rule 1" in withheld["rules"]) == ({}, True)
+
+
+def test_an_offer_cannot_pass_its_lines_off_as_exported_lessons() -> None:
+    for text in (add_notes("", {"abcdefgh": "push"})[0], "- (lesson abcdefgh) push\n"):
+        with pytest.raises(Refused, match="has exported lessons"):
+            decode_offer_untrusted(encode(Offer("CLAUDE.md", (OfferedFile("CLAUDE.md", text.encode()),))))
+
+
+@pytest.mark.parametrize(
+    ("bound", "value", "stays", "cause"),
+    [
+        ("OFFERS_MAX", 2, "skills/b", "beyond the 2 offers"),
+        ("OFFER_BYTES_MAX", 1024, "skills/b", "larger than 1 KiB"),
+        ("FILES_MAX", 1, "skills/b", "more than 1 files"),
+        ("RULES_MAX", 1, "rules", "more than 1 allow rules"),
+    ],
+)
+def test_what_is_past_a_bound_stays_and_the_rest_is_offered(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, bound: str, value: int, stays: str, cause: str
+) -> None:
+    monkeypatch.setattr(f"node.learning.sync.offer.{bound}", value)
+    for name, text in {
+        "settings.json": '{"permissions": {"allow": ["Read", "Grep"]}}',
+        "skills/a/SKILL.md": "a",
+        "skills/b/SKILL.md": "b",
+        "skills/b/more.md": "more " * 300,
+    }.items():
+        (tmp_path / name).parent.mkdir(parents=True, exist_ok=True)
+        (tmp_path / name).write_text(text)
+    offers, withheld = collect(tmp_path, [], ())
+    assert set(offers) == {"rules", "skills/a", "skills/b"} - {stays}
+    assert cause in withheld[stays]
+
+
+def test_a_secret_in_the_name_of_a_skill_or_its_file_is_not_quoted(tmp_path: Path) -> None:
+    for name in (f"skills/{TOKEN}/SKILL.md", "skills/a/SKILL.md", f"skills/a/{TOKEN}.md"):
+        files.write(tmp_path / name, b"text\n")
+    offers, withheld = collect(tmp_path, [], ())
+    assert (offers, str(withheld).count("seems to contain a secret"), TOKEN in str(withheld)) == ({}, 2, False)
+
+
+async def test_a_refusal_tells_the_sender_no_secret() -> None:
+    network = FakeNetwork()
+    directory: Any = SimpleNamespace(member=lambda node: MINI)
+
+    async def take(sender: NodeId, data: bytes) -> bool:
+        raise files.unusable(f"/home/{TOKEN}/CLAUDE.md", "is read-only")
+
+    async with trio.open_nursery() as nursery:
+        nursery.start_soon(serve, network.join(MINI.node), directory, PURPOSE_SYNC, partial(receive_offer, take))
+        await trio.testing.wait_all_tasks_blocked()
+        sent = str(await send_offers(network.join(NodeId(b"l" * 16)), MINI, {"a": encode(skill())}))
+        nursery.cancel_scope.cancel()
+    assert ("is read-only" in sent, TOKEN in sent) == (True, False)

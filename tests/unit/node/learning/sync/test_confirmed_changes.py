@@ -15,7 +15,7 @@ from hive.knowledge.curator import Curator
 from mesh.base.codec import Malformed, encode
 from mesh.base.errors import Refused, Usage
 from mesh.base.ports import Member
-from node.base.messages.record import AskSkills, SkillEntry
+from node.base.messages.record import SKILLS_MAX, AskSkills, SkillEntry
 from node.base.messages.sync import Offer, OfferChunk, OfferedFile
 from node.base.operations.call import Call
 from node.learning.feature import HIVE
@@ -158,3 +158,37 @@ async def test_a_skill_is_installed_only_from_an_own_machine_as_named_and_shown(
     with pytest.raises(Malformed):
         await skills.show(shown)
     assert not (own.parent / "commands").exists()
+
+
+@pytest.mark.parametrize(
+    ("answer", "cause"),
+    [
+        ([SkillEntry("commands/lint", "", "it is too large")], "does not hand out commands/lint: it is too large"),
+        ([OfferChunk(b"x")], "invalid answer"),
+        ([SkillEntry("commands/lint", "")] * (SKILLS_MAX + 1), "invalid answer"),
+    ],
+)
+async def test_no_skill_is_fetched_if_it_is_withheld_or_its_list_is_invalid(
+    desk: Desk, monkeypatch: pytest.MonkeyPatch, answer: list[object], cause: str
+) -> None:
+    async def ask(
+        channels: object, member: Member, request: AskSkills, take: Callable[[object], Awaitable[None]]
+    ) -> None:
+        assert not request.name
+        for message in answer:
+            await take(message)
+
+    monkeypatch.setattr("node.learning.skills.handlers.ask", ask)
+    desk.node.services[RECORD] = SimpleNamespace(answers={})
+    with pytest.raises((Refused, Usage), match=cause):
+        await SkillHandlers(desk.node, Later()).show(Call("", {"name": "lint", "from": "mini"}))
+
+
+async def test_nothing_is_exported_if_a_named_lesson_cannot_be(
+    desk: Desk, curator: Curator, handlers: SyncHandlers
+) -> None:
+    here = await curator.teach(Statement("Prices are cents."))
+    far = await curator.teach(Statement("Use tabs here.", project="blog"))
+    with pytest.raises(Refused, match=f"{far.lesson} is not exported"):
+        await handlers._plan_export(Call("", {"cwd": str(desk.folder)}), [here.lesson, far.lesson])
+    assert (await handlers._plan_export(Call("", {"cwd": str(desk.folder)}), [here.lesson])).edits
