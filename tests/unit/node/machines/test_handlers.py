@@ -8,7 +8,9 @@ from typing import Any
 import trio
 
 from mesh.discovery.announcements import Sighting
+from node.base.operations.call import Call
 from node.machines.handlers import MachineHandlers
+from tests.fakes.desk import refused
 
 
 async def test_a_node_that_crashed_several_times_is_listed_once():
@@ -48,3 +50,9 @@ def test_a_clock_that_is_right_again_need_not_be_set():
     )
     for unsure in (found(day_ms, -day_ms, 3), found(day_ms, 0, 0)):
         assert "If the clock is wrong, set it" in unsure
+
+
+async def test_no_nodes_are_listed_while_discovery_is_off():
+    handlers: Any = SimpleNamespace(discovery=None)
+    with refused("off"):
+        await MachineHandlers.discover(handlers, Call("discover", {}))

@@ -8,7 +8,8 @@ from typing import Any
 import pytest
 
 from mesh.base.codec import encode
-from mesh.records.kinds import INTRODUCTION
+from mesh.records.kinds import INTRODUCTION, Role
+from node.base.config.live import LiveSettings
 from node.machines.introductions import Introductions
 from node.machines.invite_answers import InviteAnswer, InviteAnswers
 from node.machines.joint_introductions import JointIntroductions
@@ -180,3 +181,29 @@ async def test_a_limited_no_for_several_machines_reaches_each_as_a_limited_one(f
     joint = JointIntroductions(node.replica, SimpleNamespace(core=SimpleNamespace(answer=answer)))
     await joint._proposal(node.replica.member(mini.node), [(node.replica.me, item)]).settle_limited()
     assert answers == [{"allow": False, "is_limited": True}]
+
+
+@pytest.mark.parametrize(
+    ("name", "word", "reason"), [("bens", "yes", "role"), ("worker", "no", "role"), ("mini", "no", "trusted")]
+)
+async def test_an_answer_about_receiving_work_that_would_have_no_effect_is_not_stored(
+    fleet: Fleet, name: str, word: str, reason: str
+) -> None:
+    mini, new = fleet.machine("mini"), fleet.machine("new")
+    fleet.machine("bens", owner=fleet.ben)
+    fleet.machine("worker", roles=Role.WORKER)
+    await trust(node := fleet.open(settings=OPEN), mini)
+    await handlers_of(node).change(call(machine="new", receives=word))
+    with refused(reason):
+        await handlers_of(node).change(call(machine=name, receives=word))
+    assert node.live.recipients() == {new.node: word == "yes"}
+
+
+async def test_a_right_that_an_option_of_up_fixes_is_not_changed(fleet: Fleet, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(LiveSettings, "overridden", ("runs",))
+    node = fleet.open(settings=OPEN)
+    with refused("overridden"):
+        await handlers_of(node).change(call(runs="off", terminals="off"))
+    assert node.home.config_file.read_text() == OPEN
+    await handlers_of(node).change(call(terminals="off"))
+    assert node.live.current.terminals_allow == "off"

@@ -71,3 +71,23 @@ def test_sizes_are_checked_before_anything_is_inflated(monkeypatch: pytest.Monke
 def test_another_spelling_is_no_new_dependency() -> None:
     present = ('backports-zstd>=1.0; python_version < "3.14"', "trio>=0.31")
     assert new_requirements(("Backports.zstd>=1.0;python_version<'3.14'", "trio>=0.32"), present) == ["trio>=0.32"]
+
+
+@pytest.mark.parametrize("name", [METADATA, package.LAUNCHER])
+def test_a_wheel_needs_its_description_and_its_launcher(name: str) -> None:
+    with pytest.raises(Refused, match="is missing"):
+        read_wheel_untrusted(pack_wheel("0.3.0", {one: FILES[one] for one in FILES.keys() - {name}}).content)
+
+
+def test_the_dependencies_and_the_packed_size_are_limited(monkeypatch: pytest.MonkeyPatch) -> None:
+    def wheel_with(count: int) -> bytes:
+        lines = "".join(f"Requires-Dist: a{number}\n" for number in range(count))
+        return pack_wheel("0.3.0", FILES | {METADATA: lines.encode()}).content
+
+    wheel = wheel_with(package.REQUIREMENTS_MAX)
+    assert len(read_wheel_untrusted(wheel).requirements) == package.REQUIREMENTS_MAX
+    with pytest.raises(Refused, match="too many dependencies"):
+        read_wheel_untrusted(wheel_with(package.REQUIREMENTS_MAX + 1))
+    monkeypatch.setattr(package, "WHEEL_BYTES_MAX", len(wheel) - 1)
+    with pytest.raises(Refused, match="too large"):
+        read_wheel_untrusted(wheel)

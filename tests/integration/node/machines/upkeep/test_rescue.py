@@ -2,7 +2,11 @@
 
 from __future__ import annotations
 
+import errno
+import os
 from pathlib import Path
+
+import pytest
 
 from node.base.git.bare import make_bare, set_work_tree
 from node.base.home.paths import find_home
@@ -59,3 +63,22 @@ def test_trees_and_set_aside_work_are_usable_after_a_purge(tmp_path: Path):
     git(shop, "gc", "-q", "--prune=now")
     git(shop, "fetch", "-q", str(next(place.glob("*/*.bundle"))), "refs/*:refs/rescued/*")
     assert git(shop, "rev-parse", "refs/rescued/heads/lost") == commit
+
+
+@pytest.mark.parametrize("has_hard_links", [True, False])
+def test_a_file_that_becomes_a_link_while_it_is_saved_is_not_followed(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, has_hard_links: bool
+):
+    def swap_and_link(source: Path, target: Path, *, follow_symlinks: bool) -> None:
+        source.unlink()
+        source.symlink_to(tmp_path / "secret")
+        if not has_hard_links:
+            raise OSError(errno.EXDEV, "another file system")
+        # Some versions of Python follow no link on Linux, even when they are told to.
+        link(source.resolve() if follow_symlinks else source, target, follow_symlinks=False)
+
+    write(tmp_path, {"secret": "key", "tree/notes": "work"})
+    link = os.link
+    monkeypatch.setattr(os, "link", swap_and_link)
+    rescue.link_tree(tmp_path / "tree", tmp_path / "saved")
+    assert (tmp_path / "saved/notes").is_symlink()

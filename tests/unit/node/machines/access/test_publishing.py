@@ -14,7 +14,7 @@ import trio
 from mesh.base.clock import read_clock
 from mesh.base.codec import encode
 from mesh.base.crypto import Context
-from mesh.base.errors import PeerFault
+from mesh.base.errors import PeerFault, Refused
 from mesh.base.names import base32
 from mesh.base.ports import Incoming
 from mesh.records.kinds import GRANT_REVOCATION, Role
@@ -23,6 +23,7 @@ from node.base import replies
 from node.base.messages import publishing as wire
 from node.machines.access.handlers import AccessHandlers
 from node.machines.access.publishing import host
+from node.machines.access.publishing import source as sending
 from node.machines.access.publishing.feature import INDEX_SOURCE
 from node.machines.access.publishing.host import Host
 from node.machines.access.publishing.source import Source
@@ -230,3 +231,42 @@ async def test_the_hosts_that_leave_stop_serving_before_a_machine_is_removed(fle
         return {"served": [project for one in hosts.values() for project in one.grants.publications()]}
 
     assert (await wrappers[replies.EXPEL](remove, call()))["served"] == ["kept"]
+
+
+async def test_a_hosts_refusal_keeps_its_reason_and_says_how_to_agree(fleet: Fleet, nursery) -> None:
+    mini, node, network = fleet.machine("mini"), with_grants(fleet), FakeNetwork()
+    there = Host(with_grants(fleet, mini), IDLE)
+
+    async def take(incoming: Incoming) -> None:
+        nursery.start_soon(there.answer, incoming)
+
+    network.join(mini.node).take = take
+    node.linked.add(mini.node)
+    node.channels, node.is_restored = network.join(fleet.founder.node), bool
+    with pytest.raises(Refused, match="mini refuses p") as caught:
+        await Source(node, IDLE).host_server(call(project="p", node="mini", step="plan"))
+    assert caught.value.reason == "not_accepted"
+    assert "share index accept p" in caught.value.hint
+
+
+async def test_unpublishing_says_that_a_removed_host_is_not_told(fleet: Fleet) -> None:
+    gone = fleet.machine("gone")
+    fleet.expel(fleet.founder.key, gone.node)
+    node = with_grants(fleet)
+    node.grants.store_publication(Publication("p", "published", gone.node, "gone"))
+    assert "will not be told" in (await Source(node, IDLE).unpublish(call(project="p")))["problem"]
+    assert node.grants.publications() == {}
+
+
+@pytest.mark.parametrize(("size", "reason"), [(0, "limit"), (4, "restored"), (5, "limit")])
+async def test_an_empty_or_too_large_index_is_refused_before_the_host_is_asked(
+    fleet: Fleet, monkeypatch: pytest.MonkeyPatch, size: int, reason: str
+) -> None:
+    monkeypatch.setattr(wire, "INDEX_BYTES_MAX", 4)
+    monkeypatch.setattr(sending, "ensure_copy", lambda _: None)
+    one, node = Publication("p", "published", fleet.machine("mini").node, "mini"), with_grants(fleet)
+    node.is_restored = lambda: True
+    node.home.index_dir.mkdir(exist_ok=True)
+    (files := ProjectFiles(node.home.index_dir, "p")).index.write_bytes(bytes(size))
+    with refused(reason):
+        await Source(node, IDLE)._send_index(one, files)

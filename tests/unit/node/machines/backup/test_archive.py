@@ -131,3 +131,22 @@ def test_every_file_of_a_home_is_classified() -> None:
     assert [name for name in names if part_of(name) is None] == []
     assert part_of("new.db") is None
     assert is_saved("carry/shop/config/.env")
+
+
+def test_a_file_that_becomes_shorter_while_it_is_saved_fails_the_backup() -> None:
+    with pytest.raises(Refused, match=r"mesh\.db changed during the backup"):
+        ArchiveWriter(io.BytesIO(), KEY, MANIFEST).add(Entry("mesh.db", 3), io.BytesIO(b"ab"))
+
+
+def test_a_header_that_changes_after_the_key_was_derived_is_refused() -> None:
+    with pytest.raises(Refused, match="changed while it was read"):
+        verify(io.BytesIO(b"?" + sealed()[1:]), KEY)
+
+
+@pytest.mark.parametrize("length", [0, archive.FRAME_BYTES_MAX + 1])
+def test_a_frame_of_an_impossible_length_is_not_read(length: int) -> None:
+    start = sealed()[: len(KEY.header) + archive.FILE_HEADER_BYTES] + archive._LENGTH.pack(length)
+    file = io.BytesIO(start + bytes(length))
+    with pytest.raises(Refused, match="it was changed"):
+        verify(file, KEY)
+    assert file.tell() == len(start)

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import io
 import os
 import shutil
 from contextlib import closing
@@ -14,7 +15,8 @@ import pytest
 import trio
 
 from mesh.base.clock import read_clock
-from mesh.base.errors import Damaged, Refused
+from mesh.base.crypto import SigningKey
+from mesh.base.errors import Damaged, OurFault, Refused
 from mesh.base.names import base32
 from mesh.join.invite_issuer import InviteIssuer
 from mesh.records.kinds import Role
@@ -25,6 +27,7 @@ from node.base.home.paths import Home
 from node.base.storage.restore_mark import RestoreMarkFile
 from node.machines.backup import create, merge
 from node.machines.backup import restore as restoring
+from node.machines.backup.archive import ArchiveWriter, Entry
 from node.machines.backup.copies import GENESIS_FACT, open_mesh
 from node.machines.backup.recovery import RestoreRecovery
 from node.machines.backup.rights import rights_of
@@ -36,8 +39,9 @@ from tests.fakes.bare_node import fleet as fleet
 from tests.fakes.commands import call_here
 from tests.fakes.desk import refused
 from tests.fakes.grants import grant, outcome
+from tests.fakes.secrets import CANARY
 from tests.fakes.trees import write
-from tests.unit.node.machines.backup.homes import back_up, empty, founded, restore
+from tests.unit.node.machines.backup.homes import KEY, MANIFEST, back_up, empty, founded, restore, sql
 
 
 @pytest.fixture(scope="module")
@@ -182,3 +186,82 @@ def test_a_damaged_state_file_is_kept_before_anything_overwrites_it(tmp_path: Pa
     write(tmp_path, {"profiles.json": "{cut"})
     keep_damaged_state_files(empty(tmp_path))
     assert [path.read_text() for path in tmp_path.glob("damaged/*/profiles.json")] == ["{cut"]
+
+
+def test_no_backup_is_made_of_an_unused_home_or_of_too_many_files(
+    home: Home, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    with refused("no_mesh"):
+        back_up(empty(tmp_path / "unused"), tmp_path / "backup")
+    monkeypatch.setattr(create, "FILES_MAX", 1)
+    with refused("limit"):
+        back_up(home, tmp_path / "backup")
+    assert not (tmp_path / "backup").exists()
+
+
+def test_a_backup_during_which_the_key_was_replaced_is_not_kept(
+    home: Home, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    def replace_key(_: int) -> None:
+        key = SigningKey(bytes(32))
+        (home.identity_dir / "node.key").write_bytes(key.seed)
+        sql(home, "mesh.db", lambda connection: store.put_fact(connection, "node key", key.public))
+
+    monkeypatch.setattr(create, "sync_to_disk", replace_key)
+    with refused("changed"):
+        back_up(home, tmp_path / "backup")
+    assert not (tmp_path / "backup").exists()
+
+
+def test_a_backup_is_not_written_through_a_link_in_the_place_of_its_unfinished_file(
+    home: Home, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    def unlink_and_plant(path: Path, *, missing_ok: bool = False) -> None:
+        unlink(path, missing_ok=missing_ok)
+        if path.suffix == ".part":
+            path.symlink_to(victim)
+
+    (victim := tmp_path / "victim").write_text("mine")
+    unlink = Path.unlink
+    monkeypatch.setattr(Path, "unlink", unlink_and_plant)
+    with pytest.raises(OurFault, match="was not written"):
+        back_up(home, tmp_path / "backup")
+    assert victim.read_text() == "mine"
+
+
+def test_a_backup_is_not_unpacked_through_a_link(first: Path, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    def plant(*_: object) -> None:
+        staged = Path(new.data_dir, restoring.FOLDER, restoring.STAGED, restoring.NEW)
+        staged.mkdir(parents=True)
+        (staged / "config.toml").symlink_to(victim)
+
+    (victim := tmp_path / "victim").write_text("mine")
+    new = empty(tmp_path / "new")
+    monkeypatch.setattr(restoring, "_check_place", plant)
+    with pytest.raises(OurFault, match="nothing was restored"):
+        restore(new, first / "backup")
+    assert victim.read_text() == "mine"
+
+
+@pytest.mark.parametrize("name", ["mesh.db", "identity/node.key"])
+def test_a_backup_with_half_an_identity_is_not_restored(first: Path, tmp_path: Path, name: str) -> None:
+    data, new = (first / "home" / name).read_bytes(), empty(tmp_path / "new")
+    with (tmp_path / "backup").open("wb") as file:
+        writer = ArchiveWriter(file, KEY, MANIFEST)
+        writer.add(Entry(name, len(data)), io.BytesIO(data))
+        writer.finish()
+    with pytest.raises(Refused, match="it has no identity"):
+        restore(new, tmp_path / "backup")
+    assert not Path(new.data_dir, name).exists()
+
+
+@pytest.mark.parametrize("end", ["]", ""], ids=["valid", "invalid"])
+def test_the_rights_shown_hide_the_address_of_a_notice_but_not_that_it_differs(tmp_path: Path, end: str) -> None:
+    rights = set()
+    for topic in ("one", "two"):
+        write(
+            tmp_path,
+            {"config.toml": f'rules = ["when status=needs_you then=webhook:https://a.invalid/{CANARY}{topic}"{end}'},
+        )
+        rights.update(rights_of(tmp_path, restored=True))
+    assert [("status=needs_you" in right.text, CANARY in right.text) for right in rights] == [(True, False)] * 2

@@ -20,6 +20,7 @@ from mesh.join.short_code import read_code_untrusted, slot_payload, write_code
 from mesh.link.connector import MAY_BE_DENIED
 from mesh.records.invite import BadInvite, InviteBody, write_link
 from node.machines.membership.invites import JOIN_TIMEOUT_S, TRIES_MAX, InviteHandlers
+from tests.fakes.desk import refused
 from tests.fakes.meshes import NOW
 
 KEY = SigningKey(bytes(32))
@@ -202,3 +203,18 @@ async def test_join_explains_a_connection_that_macos_may_have_denied(autojump_cl
     with pytest.raises(Unreachable, match="macOS denies") as failed:
         await Denied(0).join()
     assert "Local Network" in failed.value.hint
+
+
+async def test_a_code_without_an_address_is_refused_while_discovery_is_off():
+    with refused("no_discovery"):
+        await InviteHandlers._announcers(SimpleNamespace(discovery=None))
+
+
+def test_a_member_joins_its_mesh_again_only_after_its_membership_has_ended():
+    replica = SimpleNamespace(me=SimpleNamespace(state="live"), members=list)
+    handlers = InviteHandlers(b"mesh", replica, None, None, tuple, int, *[None] * 8)
+    handlers.check_may_leave(b"other", leave=False)
+    with refused("member"):
+        handlers.check_may_leave(b"mesh", leave=True)
+    for replica.me.state in ("expelled", "expired"):
+        handlers.check_may_leave(b"mesh", leave=False)

@@ -27,7 +27,9 @@ from node.tasks.feature import TASKS
 from tests.fakes.bare_node import ADMIN, DAY_MS, Fleet, call
 from tests.fakes.bare_node import fleet as fleet
 from tests.fakes.desk import refused
+from tests.fakes.meshes import Machine
 from tests.fakes.overlays import founder
+from tests.unit.mesh.records import test_rotation
 
 
 class Lessons:
@@ -212,3 +214,70 @@ async def test_a_handshake_brings_only_the_root_keys_expulsions(fleet: Fleet) ->
     wires = [fleet.expel(stolen.key, mini.node).wire, fleet.expel(fleet.root, lost.node).wire]
     learn_untrusted(wires, node.identity, node.database, node.replica)
     assert names_in(node) == {"stolen", "mini"}
+
+
+async def test_an_admin_that_was_removed_is_told_that_it_removed_nobody(fleet: Fleet) -> None:
+    stolen, _ = fleet.machine("stolen", roles=ADMIN), fleet.machine("mini")
+    fleet.expel(fleet.root, stolen.node)
+    handlers = handlers_of(node := fleet.open(stolen))
+    with refused("expelled"):
+        await handlers.expel(call(node="mini"))
+    assert "mini" in names_in(node)
+
+
+@pytest.mark.parametrize(("keep", "reason"), [(["studio", "one"], "keep"), ([], "limit")])
+async def test_a_removal_keeps_only_so_many_and_only_of_those_that_the_removed_admin_let_in(
+    fleet: Fleet, monkeypatch: pytest.MonkeyPatch, keep: list[str], reason: str
+) -> None:
+    monkeypatch.setattr(members, "KEEP_MAX", 2)
+    me, stolen = (fleet.machine(name, roles=ADMIN) for name in ("me", "stolen"))
+    for name in ("one", "two", "three"):
+        fleet.machine(name, issuer=stolen.key)
+    node = fleet.open(me, known_for_ms=2 * DAY_MS)
+    with refused(reason):
+        await handlers_of(node).expel(call(node="stolen", keep=keep))
+    assert "stolen" in names_in(node)
+
+
+def rotated(fleet: Fleet, old: Machine, steps: int = 3) -> Machine:
+    """Add the first records of a change of keys; returns the machine with its new key."""
+    with pytest.MonkeyPatch.context() as patch:
+        patch.setattr(test_rotation, "NOW_S", fleet.now_s)
+        turn = test_rotation.Turn(fleet, old)
+    fleet.records += turn.records[:steps]
+    return turn.machine(old)
+
+
+async def test_a_machine_does_not_remove_itself_by_an_earlier_key(fleet: Fleet) -> None:
+    node = fleet.open(rotated(fleet, fleet.founder, 2))
+    with refused("self"):
+        await handlers_of(node).expel(call(node=fingerprint_text(fleet.founder.key.public)))
+    assert node.replica.me.is_in
+
+
+@pytest.mark.parametrize("reason", ["expelled", "contested", "too_soon"])
+async def test_a_key_that_is_removed_contested_or_new_is_not_replaced(fleet: Fleet, reason: str) -> None:
+    me = mini = fleet.machine("mini")
+    if reason == "expelled":
+        fleet.expel(fleet.founder.key, mini.node)
+    elif reason == "contested":
+        me, _ = (rotated(fleet, mini, 2) for _ in range(2))
+    else:
+        me = rotated(fleet, mini)
+    node = fleet.open(me)
+    folder = Path(node.home.data_dir)
+    rotation = KeyRotation(folder, node.database, node.identity, node.replica, read_clock, os.urandom)
+    handlers = KeyRotationHandlers(folder, node.replica, node.overlay, rotation, int, lambda: None)
+    with refused(reason):
+        await handlers.rotate(call(timeout_s=1))
+    assert not key_rotation.has_next_key(folder)
+
+
+async def test_an_admins_new_key_waits_for_the_root_key(fleet: Fleet, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(key_rotation, "WAIT_S", 0)
+    node, handlers = rotation_of(fleet, [0])
+    (node.home.identity_dir / "root.key").unlink()
+    with pytest.raises(Refused, match="old key stays valid") as caught:
+        await handlers.rotate(call())
+    assert "root sign rotation" in caught.value.hint
+    assert fleet.founder.node not in node.replica.members_now.retired

@@ -322,3 +322,9 @@ def test_a_machine_that_left_does_not_count_as_a_namesake(world):
         SimpleNamespace(name="tower", node=bytes(16), is_in=True, state="stale"),
     ]
     assert sorted(PairHandlers(world.letting_in, 9847)._names(MINE)) == ["studio", "tower"]
+
+
+async def test_a_removed_admin_is_told_to_leave_before_it_pairs(autojump_clock, world):
+    world.obstacles, world.letting_in.replica.me.state = "1 other machine", "expelled"
+    error = await outcome(world)
+    assert (error.reason, "machine leave" in error.hint, world.call.events) == ("role", True, [])

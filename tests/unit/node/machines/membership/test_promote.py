@@ -13,6 +13,7 @@ from mesh.base.names import fingerprint_text
 from node.base.operations.call import Call
 from node.base.peers.machine_names import AmbiguousMachine
 from node.machines.membership.promote import PromoteHandlers
+from tests.fakes.desk import refused
 from tests.fakes.meshes import Machine, Mesh
 from tests.unit.mesh.records.test_rotation import Turn
 from tests.unit.mesh.replica.test_promotion import Home
@@ -52,3 +53,15 @@ async def test_a_name_that_two_persons_use_promotes_nobody(tmp_path: Path):
             plan = await handlers.plan(Call("promote.plan", {"node": fingerprint_text(machine.key.public)}))
             assert isinstance(plan, dict)
             assert plan["owner_key"] is (machine is mine)
+
+
+async def test_no_admin_is_made_of_a_machine_that_is_away_or_without_the_root_key(tmp_path: Path):
+    mesh = Mesh()
+    tower = mesh.machine("tower")
+    with founder(tmp_path, mesh) as handlers:
+        with refused("not_linked"):
+            await handlers.promote(confirmed(tower))
+        (tmp_path / "identity" / "root.key").unlink()
+        with refused("no_root_key"):
+            await handlers.promote(confirmed(tower))
+        assert "admin" not in handlers.replica.member(tower.node).roles

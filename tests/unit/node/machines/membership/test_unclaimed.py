@@ -12,6 +12,7 @@ from node.machines.membership.unclaimed import UnclaimedWork
 from node.tasks.state.task import WORKED
 from tests.fakes.bare_node import call
 from tests.fakes.desk import open_desk
+from tests.fakes.secrets import CANARY
 from tests.fakes.trees import write
 
 
@@ -26,3 +27,13 @@ async def test_output_is_copied_into_a_new_folder_only_and_without_links(tmp_pat
             await work.copy(call(task=task.text_id, folder=str(tmp_path / "mine")))
         await work.copy(call(task=task.text_id, folder=str(tmp_path / "new")))
     assert {path.name: path.read_text() for path in (tmp_path / "new").iterdir()} == {"out.txt": "output"}
+
+
+async def test_a_command_is_listed_without_its_secret(tmp_path: Path) -> None:
+    async with open_desk(tmp_path) as desk:
+        argv = (b"psql", b"--password", CANARY.encode())
+        await desk.add("running", spec={"argv": argv}, side=WORKED, requester=desk.mini, started_ms=1)
+        replica = SimpleNamespace(members_now=SimpleNamespace(current=lambda node: node))
+        work = UnclaimedWork(SimpleNamespace(get=lambda _: desk.tasks, replica=replica), None)
+        [line] = (await work._here([desk.mini.node])).lines
+    assert ("psql --password" in line, CANARY in line) == (True, False)

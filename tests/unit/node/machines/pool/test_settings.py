@@ -10,7 +10,7 @@ from mesh.base.errors import Refused
 from node.base.messages.config import CONFIG_MESSAGES, ConfigOrder
 from node.machines.node_handlers import NodeHandlers
 from node.machines.pool.settings import RemoteSettings
-from tests.fakes.bare_node import Channel, Fleet, replies_to, trust
+from tests.fakes.bare_node import Channel, Fleet, call, replies_to, trust
 from tests.fakes.bare_node import fleet as fleet
 
 
@@ -55,3 +55,11 @@ async def test_a_call_for_phones_needs_a_shell_and_reaches_no_other_operation(fl
     assert "invite" not in ran
     answer = await settings._manage_phones("phone.list", Channel(mini.node, lambda _: None), {})
     assert answer == {"result": {"reply": ["a phone"]}}
+
+
+async def test_an_order_for_all_workers_is_refused_where_there_is_no_other_own_one(fleet: Fleet) -> None:
+    fleet.machine("bens", owner=fleet.ben)
+    node, order = fleet.open(), {"how": "set", "key": "tasks.slots", "value": "7"}
+    with pytest.raises(Refused, match="no other workers"):
+        await served(node).send(call(**order))
+    assert node.home.config_file.read_text() == ""

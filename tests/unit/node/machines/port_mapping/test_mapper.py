@@ -10,6 +10,7 @@ import pytest
 import trio
 import trio.testing
 
+from mesh.base.errors import Refused
 from node.machines.port_mapping import mapper
 from node.machines.port_mapping.gateway import Gateway, Lease
 from node.machines.port_mapping.pcp import match_answer_untrusted
@@ -30,15 +31,22 @@ class Router:
 
 
 @pytest.mark.parametrize(
-    ("is_on", "ip", "opens"), [(True, "1.2.3.4", True), (False, "1.2.3.4", False), (True, "100.64.0.1", False)]
+    ("is_on", "ip", "bound", "opens"),
+    [
+        (True, "1.2.3.4", "here", True),
+        (False, "1.2.3.4", "here", False),
+        (True, "100.64.0.1", "here", False),
+        (True, "224.0.1.1", "here", False),
+        (True, "1.2.3.4", "127.0.0.1", False),
+    ],
 )
 async def test_a_port_is_mapped_only_on_request_and_only_while_the_node_runs(
-    monkeypatch: pytest.MonkeyPatch, is_on: bool, ip: str, opens: bool
+    monkeypatch: pytest.MonkeyPatch, is_on: bool, ip: str, bound: str, opens: bool
 ) -> None:
     async def find_gateway() -> Gateway:
         return Gateway("router", "here")
 
-    router, here = Router(ip), SimpleNamespace(host="here", port=9847)
+    router, here = Router(ip), SimpleNamespace(host=bound, port=9847)
     monkeypatch.setattr(mapper, "find_gateway", find_gateway)
     monkeypatch.setattr(mapper, "Pcp", lambda *_: router)
     node: Any = SimpleNamespace(
@@ -59,3 +67,11 @@ def test_an_answer_without_the_requests_nonce_is_ignored() -> None:
     answer = bytes((2, 0x81)) + request[2:]
     assert match_answer_untrusted(request, answer) == answer
     assert match_answer_untrusted(request, answer.replace(b"n", b"x")) is None
+
+
+@pytest.mark.parametrize(
+    ("version", "result", "said"), [(2, 8, "no free port"), (0, 2, "not allowed"), (0, 9, "error 9")]
+)
+def test_an_answer_with_an_error_is_no_mapping(version: int, result: int, said: str) -> None:
+    with pytest.raises(Refused, match=said):
+        match_answer_untrusted(bytes((version, 1)) + bytes(58), bytes((version, 0x81, 0, result)) + bytes(56))

@@ -8,6 +8,7 @@ from typing import Any
 
 import pytest
 
+from mesh.base.errors import Refused
 from node.machines.certificates.orders import Certificates
 from node.machines.mesh import MESH
 from node.machines.query_server import setup
@@ -17,6 +18,7 @@ from query.access.grant_store import Register
 from tests.fakes.bare_node import IDLE, Fleet
 from tests.fakes.bare_node import fleet as fleet
 from tests.fakes.desk import refused
+from tests.fakes.desks import returning
 
 
 def setup_of(fleet: Fleet, monkeypatch: pytest.MonkeyPatch, *, starts: bool = True) -> tuple[Any, ServerSetup]:
@@ -63,4 +65,27 @@ async def test_no_certificate_is_ordered_over_plain_http(fleet: Fleet, monkeypat
     monkeypatch.setattr(server, "plan", plan)
     monkeypatch.setattr(Certificates, "order", None)
     with refused("authority"):
+        await server.order("docs.example.org")
+
+
+async def test_a_server_that_is_on_but_fails_is_reported_and_not_set_up_anew(
+    fleet: Fleet, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    node, server = setup_of(fleet, monkeypatch)
+    await server.open("docs.example.org", 8787, is_ordered=False)
+    node.parts[QUERY_SERVER.name].wait_started = returning("the port is taken; to fix it: free it")
+    with pytest.raises(Refused, match=r"^the port is taken$"):
+        await server.open("docs.example.org", 9999, is_ordered=False)
+    assert node.live.current.query_serve.port == 8787
+
+
+@pytest.mark.parametrize(("authority", "reason"), [("", "kept"), ("https://authority.invalid", "old_phones")])
+async def test_no_certificate_is_ordered_in_place_of_a_kept_one_or_beside_the_phones_of_an_old_version(
+    fleet: Fleet, monkeypatch: pytest.MonkeyPatch, authority: str, reason: str
+) -> None:
+    _, server = setup_of(fleet, monkeypatch)
+    monkeypatch.setattr(server, "plan", returning(SimpleNamespace(authority=authority)))
+    monkeypatch.setattr(server, "_phone_machines", lambda: [SimpleNamespace(name="mini", is_other_revision=True)])
+    monkeypatch.setattr(Certificates, "order", None)
+    with refused(reason):
         await server.order("docs.example.org")

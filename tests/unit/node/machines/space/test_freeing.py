@@ -10,7 +10,9 @@ from typing import Any
 import pytest
 import trio
 
+from mesh.base.errors import PeerFault
 from mesh.base.names import base32
+from mesh.base.ports import Incoming
 from mesh.records.kinds import Role
 from node.base.messages.space import SPACE_MESSAGES, DeleteFile, FreeSpace
 from node.base.operations.call import Call
@@ -21,6 +23,7 @@ from node.machines.space.refs import REFS, PersonsRepository
 from node.tasks.feature import TASKS
 from tests.fakes.bare_node import Fleet, call, listed, replies_to, trust
 from tests.fakes.bare_node import fleet as fleet
+from tests.fakes.channels import FakeNetwork
 from tests.fakes.desk import AGENT, refused
 
 
@@ -120,3 +123,26 @@ async def test_deleting_a_file_takes_only_the_owners_caches_of_its_project(fleet
     space, keeper = space_of(node, [Item(key, "repositories", project, 1, 10, 0) for key, project in places])
     await space._local.answer(DeleteFile("shop", b".env", True))
     assert list(keeper.items) == [f"{own}/blog", "/repos/bens/shop"]
+
+
+async def test_a_machine_that_refuses_to_delete_fails_the_command(fleet: Fleet, nursery: trio.Nursery) -> None:
+    mini, node, network = fleet.machine("mini"), fleet.open(), FakeNetwork()
+    there, keeper = space_of(fleet.open(mini), [Item("copy", COPIES, "shop", 1, 10, ONLY_COPY)])
+
+    async def take(incoming: Incoming) -> None:
+        nursery.start_soon(there.serve, incoming)
+
+    network.join(mini.node).take = take
+    node.linked.add(mini.node)
+    node.channels = network.join(fleet.founder.node)
+    with refused("policy"):
+        await space_of(node, [])[0].free(call(chosen=[COPIES], machine="mini", before_ms=50))
+    assert list(keeper.items) == ["copy"]
+
+
+async def test_a_reply_is_not_served_as_a_request(fleet: Fleet) -> None:
+    mini = fleet.machine("mini")
+    space, _ = space_of(fleet.open(), [])
+    *_, end = await replies_to(space.serve, mini, SPACE_MESSAGES, FreeSpace((COPIES,), "", 0))
+    with pytest.raises(PeerFault, match="request is invalid"):
+        await replies_to(space.serve, mini, SPACE_MESSAGES, end)

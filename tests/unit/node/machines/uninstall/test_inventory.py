@@ -8,10 +8,11 @@ from typing import Any
 
 import pytest
 
+from mesh.base.errors import Refused
 from node.base.home.paths import Home, find_home
 from node.machines.uninstall import inventory, remove
 from node.machines.uninstall.inventory import take_inventory
-from node.machines.uninstall.repositories import REFS, find_traces
+from node.machines.uninstall.repositories import REFS, find_traces, search_repositories
 from node.machines.uninstall.save import SavedFolder
 from node.machines.upkeep import purge
 from node.machines.upkeep.purge import only_copies, purge_home
@@ -95,3 +96,18 @@ def test_a_process_that_has_got_the_id_of_an_ended_executor_is_not_killed(
     monkeypatch.setattr(purge, "kill_processes", kill)
     purge.end_running_tasks(home)
     assert killed == [50, 0]
+
+
+def test_a_task_that_does_not_end_is_reported(home: Home, monkeypatch: pytest.MonkeyPatch) -> None:
+    looks = iter([[], [Path("one")]])
+    home.run_dir.mkdir(mode=0o700)
+    monkeypatch.setattr(purge, "running_tasks", lambda _: next(looks, []))
+    monkeypatch.setattr(purge, "END_S", -1)
+    with pytest.raises(Refused, match="in one does not end"):
+        purge.end_running_tasks(home)
+
+
+def test_the_search_for_repositories_follows_no_link(tmp_path: Path) -> None:
+    write(tmp_path, {"start/shop/.git/HEAD": "", "elsewhere/vault/.git/HEAD": ""})
+    (tmp_path / "start/link").symlink_to(tmp_path / "elsewhere")
+    assert list(search_repositories(tmp_path / "start", "hivemesh")) == [tmp_path / "start/shop"]

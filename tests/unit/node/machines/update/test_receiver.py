@@ -16,7 +16,7 @@ import pytest
 from mesh.records.kinds import Role
 from node.base.messages.update import UPDATE_MESSAGES, UpdateChunk, UpdateOffer, UpdateReport
 from node.inbox.sources.questions import Proposal
-from node.machines.update import stage
+from node.machines.update import receiver, stage
 from node.machines.update.attempt import WHEEL, read_attempt, update_path
 from node.machines.update.installation import Installation
 from node.machines.update.package import read_wheel_untrusted
@@ -224,3 +224,60 @@ async def test_a_version_for_a_newer_python_is_not_staged(machine: Updated) -> N
 async def test_no_version_is_staged_on_a_full_disk(machine: Updated, monkeypatch) -> None:
     monkeypatch.setattr(stage, "free_bytes", lambda _: 0)
     assert "MiB free" in await why_not_staged(machine, {})
+
+
+@pytest.mark.parametrize(
+    ("missing", "reason"), [("hivemesh/__main__.py", "editable"), ("*.dist-info/RECORD", "changed")]
+)
+def test_a_checkout_and_an_installation_of_another_version_are_not_updated(
+    machine: Updated, missing: str, reason: str
+) -> None:
+    machine.installation.check()
+    next(machine.installation.root.parent.glob(missing)).unlink()
+    with refused(reason):
+        machine.installation.check()
+
+
+@pytest.mark.parametrize(("function", "result"), [("getuid", -1), ("access", False)])
+def test_another_users_or_a_read_only_installation_is_not_updated(machine: Updated, function: str, result: int) -> None:
+    with pytest.MonkeyPatch.context() as patch, refused("read_only"):
+        patch.setattr(os, function, lambda *_: result)
+        machine.installation.check()
+
+
+async def test_no_update_starts_after_an_installer_has_put_another_build_under_the_node(
+    fleet: Fleet, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(receiver, "BUILD", "running")
+    monkeypatch.setattr(receiver, "read_build", lambda: "installed")
+    await (machine := Updated(fleet)).allow("ask")
+    assert await machine.offer(machine.mini, wheel_of()) == ["ready", "asked"]
+    os.utime(machine.installation.about / "RECORD", (0, 0))
+    with refused("changed"):
+        await machine.items[0].settle(True)
+    assert not machine.has_started
+
+
+async def test_a_yes_starts_no_update_while_no_machine_is_linked(machine: Updated) -> None:
+    await machine.allow("ask")
+    await machine.offer(machine.mini, wheel_of())
+    machine.node.linked.clear()
+    with refused("unlinked"):
+        await machine.items[0].settle(True)
+    assert not machine.has_started
+
+
+@pytest.mark.parametrize(
+    ("name", "value", "said"), [("KEPT_MS", -60_000, "nobody answered"), ("RUNNING", "98.0.0", "version has changed")]
+)
+async def test_an_offer_that_is_old_or_for_another_version_is_declined(
+    machine: Updated, monkeypatch: pytest.MonkeyPatch, name: str, value: object, said: str
+) -> None:
+    await machine.allow("ask")
+    await machine.offer(machine.mini, wheel_of())
+    assert await machine.receiver._keep_waiting()
+    monkeypatch.setattr(receiver, name, value)
+    await machine.allow("mine")
+    assert not await machine.receiver._keep_waiting()
+    attempt = read_attempt(machine.node.home)
+    assert (attempt.state, said in attempt.reason) == ("declined", True)
