@@ -6,6 +6,7 @@ import os
 import tty
 from collections.abc import Iterator
 from contextlib import ExitStack
+from pathlib import Path
 
 import pytest
 import trio
@@ -141,3 +142,10 @@ async def test_a_text_waits_for_the_guard_and_a_line_that_the_kernel_would_cut_i
     assert await feed(program.keyboard, program.stamp(), b"x" * (LINE_BYTES_MAX + 1), write, 512) == (0, "long")
     assert await program.keyboard.admit(program.stamp(), b"x" * (UNREAD_BYTES_MAX + 1)) == "unread"
     assert written == []
+
+
+def test_a_terminal_whose_device_is_gone_gets_no_viewer(tmp_path: Path) -> None:
+    guard, gone = KeyGuard(), str(tmp_path / "gone")
+    with pytest.raises(Refused, match="has ended"), guard.open_keyboard(gone):
+        pass
+    assert guard.viewers(gone) == 0

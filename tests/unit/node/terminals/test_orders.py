@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from contextlib import asynccontextmanager
+from contextlib import asynccontextmanager, nullcontext
 from dataclasses import replace
 from pathlib import Path
 from types import SimpleNamespace
@@ -10,7 +10,7 @@ from types import SimpleNamespace
 import pytest
 import trio
 
-from mesh.base.errors import Refused, Unreachable, Usage
+from mesh.base.errors import PeerFault, Refused, Unreachable, Usage
 from node.base.messages.terminals import TERMINAL_MESSAGES, OrderDone, ResultTaken
 from node.base.messages.transfer import ResultChunk
 from node.base.operations.call import Call
@@ -192,3 +192,14 @@ async def test_a_result_is_not_given_up_during_an_apply_or_for_a_failed_collecti
     results = SimpleNamespace(lock=trio.Lock(), applied_in=lambda _: None)
     cause = await cause_of(fetch_changes.fetch_changes(site.terminals, results, site.terminals.task(id_)))
     assert (cause == "given_up") == (not obstacle)
+
+
+async def test_an_unknown_order_is_refused(site: Site):
+    assert (await send(site, BOX, order_for(await site.add(), "later")))[0].reason == "kind"
+
+
+@pytest.mark.parametrize(("reply", "cause"), [(OrderDone(), ""), (ResultTaken(), PeerFault.kind)])
+async def test_only_its_own_reply_confirms_an_order(site: Site, monkeypatch, reply: object, cause: str):
+    channel = SimpleNamespace(receive=returning(TERMINAL_MESSAGES.encode(reply)))
+    monkeypatch.setattr(orders, "open_order", lambda *_: nullcontext(channel))
+    assert await cause_of(Orders(site.terminals, site.host, None).send(BOX.node, order_for("a" * 26, "kill"))) == cause

@@ -13,7 +13,7 @@ from node.terminals.panes import outside_terminal
 from node.terminals.records import TerminalRecords, body_of
 from node.terminals.rights import END, SEE, TYPE, Access
 from node.terminals.terminal import NoSuchTerminal
-from tests.fakes.terminals import AGENT, BOX, DESK, LAPTOP, MINI, SESSION, Site
+from tests.fakes.terminals import AGENT, BOX, DESK, LAPTOP, MINI, SESSION, Site, cause_of, returning
 
 
 async def test_a_right_is_checked_on_own_terminals_and_on_sessions_outside_them(site: Site):
@@ -77,3 +77,10 @@ async def test_a_terminal_is_published_sealed_and_without_the_secret_in_its_fold
     await TerminalRecords(site.terminals, Records(), MINI.sealer, str)._publish()
     assert b"payroll" not in published[-1]
     assert b"payroll" in LAPTOP.sealer.unseal(published[-1], MINI.node)
+
+
+async def test_a_session_outside_tmux_has_no_pane(site: Site):
+    terminal = outside_terminal(MINI.node, "claude", SESSION, "shop")
+    assert await site.panes.pane(terminal) is site.screen
+    site.panes.user_pane = returning(None)
+    assert await cause_of(site.panes.pane(terminal)) == "no_pane"

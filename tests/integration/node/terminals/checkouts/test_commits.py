@@ -98,3 +98,23 @@ async def test_files_that_are_now_ignored_are_withheld_and_all_else_stays_whole(
     for line in ("+public forced.csv", "+public credentials.json", "-public linked/file", "+SETTING_0"):
         assert line in shown
     assert b"-walrus" in (await read_diff(reader, tree, base, set()))[0]
+
+
+async def test_the_subject_of_a_commit_is_shown_without_its_secret(tmp_path: Path):
+    top = tmp_path / "shop"
+    git(tmp_path, "init", "-q", "shop")
+    git(
+        top,
+        "-c",
+        "user.name=Ana",
+        "-c",
+        "user.email=ana@example.com",
+        "commit",
+        "-q",
+        "--allow-empty",
+        "-m",
+        f"Use {KEY}",
+    )
+    reader = CheckoutGit(tmp_path / "private", os.environ, 60)
+    [row] = commits_json(await _commit_parts(reader, WorkTree(str(top)), "", 1000 * START_S, set()))
+    assert (row["subject"].startswith("Use "), KEY in row["subject"]) == (True, False)

@@ -9,6 +9,7 @@ import trio
 
 from mesh.base.errors import MeshError, Refused, Unreachable, mesh_error_in
 from node.base.messages.attach import ATTACH_MESSAGES, Enter, Shown
+from node.base.peers.purposes import ONLY_FOR
 from node.terminals.attach.wire import Connector, closed_by
 from node.terminals.terminal import NoSuchTerminal
 
@@ -17,13 +18,14 @@ from node.terminals.terminal import NoSuchTerminal
     ("reply", "kind", "words"),
     [
         (Unreachable("gone"), "unreachable", "link to mini was lost"),
+        (Unreachable(f"{ONLY_FOR} of ana"), "refused", "of ana"),
         (ATTACH_MESSAGES.encode(closed_by(NoSuchTerminal("none"))), "unknown_terminal", "none"),
         (ATTACH_MESSAGES.encode(closed_by(Refused("\u20ac" * 9000))), "refused", "\u20ac"),
         (ATTACH_MESSAGES.encode(Shown(1)), "peer_fault", "invalid"),
         (b"\xff", "malformed", ""),
         (None, "unreachable", "does not answer"),
     ],
-    ids=range(6),
+    ids=range(7),
 )
 async def test_a_silent_or_broken_machine_gives_a_typed_error(
     reply: object, kind: str, words: str, autojump_clock: object

@@ -12,7 +12,8 @@ from mesh.base.errors import Refused
 from node.base.config.run_settings import RunSettings
 from node.base.home.paths import Home
 from node.base.projects.work_tree import WorkTree
-from node.terminals.checkouts import include, prepare, worktrees
+from node.terminals.checkouts import include, prepare, private_repository, worktrees
+from node.terminals.checkouts.exclude import exclude
 from node.terminals.checkouts.private_repository import CheckoutGit
 from node.terminals.checkouts.session_diff import session_diff
 from node.terminals.checkouts.task_tree import TaskTree, find_checkout
@@ -156,3 +157,39 @@ async def test_a_new_work_tree_takes_no_folder_that_exists_and_has_a_limit(user:
     monkeypatch.setattr(worktrees, "WORKTREES_MAX", 0)
     with pytest.raises(Refused, match="work trees"):
         trees._reserve("shop", "z")
+
+
+def test_paths_are_not_excluded_through_a_link(user: User):
+    write(user.home, {"victim": "mine\n", "shop/.git/HEAD": "ref: refs/heads/main\n"})
+    (user.home / "shop/.git/info").mkdir()
+    (user.home / "shop/.git/info/exclude").symlink_to(user.home / "victim")
+    with pytest.raises(OSError, match="exclude"):
+        exclude(WorkTree(str(user.home / "shop")), [b"a"])
+    assert (user.home / "victim").read_text() == "mine\n"
+
+
+async def test_a_link_to_a_folder_is_not_followed_when_a_private_repository_is_emptied(user: User):
+    shop = user.repository()
+    (shop / ".git/sharedindex.1").symlink_to(shop / "src")
+    async with CheckoutGit(user.home / "private", user.environ, 60).open_private(WorkTree(str(shop))):
+        [link] = user.home.glob("private/*/sharedindex.1")
+    assert (link.is_symlink(), (shop / "src/b.txt").exists()) == (False, True)
+
+
+async def test_a_repository_with_a_huge_or_odd_index_or_without_a_head_is_refused(user: User, monkeypatch):
+    async def read() -> None:
+        async with CheckoutGit(user.home / "private", user.environ, 60).open_private(tree):
+            pass
+
+    shop = user.repository()
+    tree = WorkTree(str(shop))
+    monkeypatch.setattr(private_repository, "INDEX_BYTES_MAX", 1)
+    assert await cause_of(read()) == "limit"
+    (shop / ".git/index").unlink()
+    await read()
+    (shop / ".git/index").mkdir()
+    with pytest.raises(Refused, match="index is not a readable file"):
+        await read()
+    (shop / ".git/HEAD").write_text("damaged")
+    with pytest.raises(Refused, match="git cannot read the repository"):
+        await read()

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from dataclasses import replace
 from types import SimpleNamespace
 
 import pytest
@@ -108,3 +109,18 @@ def test_a_dialog_belongs_to_a_call_only_without_doubt(monkeypatch):
         ([item(whole.call.tool_input, complete=False)], None),
     ):
         assert choose.item_of(Dialog(""), waiting) is found
+
+
+async def test_the_note_about_a_choice_has_no_secret(site: Site, dialogs: DialogWatch, monkeypatch):
+    monkeypatch.setattr(DialogWatch, "_choose", returning(True))
+    seen = replace(await read_dialog(site.screen), choices=(f"Always run PGPASSWORD={CANARY} psql", "No"))
+    item, answer = SimpleNamespace(closed=trio.Event(), session=KEY), SimpleNamespace(decision=ALLOW, reason="1")
+    answered = str(await dialogs._answer(await site.add("claude"), _Watched(), seen, item, answer, LAPTOP.member(MINI)))
+    assert ("chosen: Always run" in answered, CANARY in answered) == (True, False)
+
+
+async def test_a_selection_that_does_not_move_chooses_nothing(screen: Screen, autojump_clock):
+    screen.dialog = "Run it?"
+    with screen.guard.open_keyboard(screen.tty, viewer=False) as keyboard:
+        assert await cause_of(choose.choose(screen, keyboard, await read_dialog(screen), 1)) == "unread"
+    assert screen.typed == b"\x1b[B"

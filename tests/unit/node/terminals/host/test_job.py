@@ -22,7 +22,8 @@ from node.tasks.executor.job import JobSpec
 from node.terminals.host import job, sandboxed_agent
 from node.terminals.host.job import TerminalJobs
 from node.terminals.host.sandbox_hooks import SandboxHooks, _Served
-from node.terminals.host.server import COMMAND_S, _hand_over
+from node.terminals.host.server import COMMAND_S, TmuxServer, _hand_over
+from tests.fakes.desk import refused
 from tests.fakes.terminals import SESSION, Site
 
 
@@ -117,3 +118,40 @@ async def test_an_agent_in_a_sandbox_gets_the_rules_and_a_placeholder_for_its_ke
     assert (key in setup.env.values(), key.encode() in setup.credentials) == (False, True)
     assert b"PreToolUse" in b" ".join(setup.argv)
     assert "terraform" in (folder / "hooks/gate/rules.json").read_text()
+
+
+def test_an_agent_does_not_start_in_a_sandbox_without_its_program_or_any_login(jobs: TerminalJobs, monkeypatch):
+    for reason in ("no_agent", "no_login"):
+        monkeypatch.setattr(job, "lack_of", lambda *_, login, lack=(reason, "it is missing"): lack)
+        with refused(reason):
+            jobs.check_agent(TerminalSpec("claude"), sandboxed=True)
+    monkeypatch.setattr(job, "lack_of", lambda *_, login: ("login_over", "it has expired"))
+    jobs.check_agent(TerminalSpec("claude"), sandboxed=True)
+
+
+@pytest.mark.parametrize("reason", ["no_agent", "no_login"])
+async def test_no_sandbox_is_prepared_for_an_agent_that_has_lost_its_program_or_login(site: Site, monkeypatch, reason):
+    program, login = (None, Login()) if reason == "no_agent" else (SimpleNamespace(), Login(why_not="logged out"))
+    monkeypatch.setattr(sandboxed_agent, "program_of", lambda *_: program)
+    monkeypatch.setattr(sandboxed_agent, "login_here", lambda *_: login)
+    monkeypatch.setattr(sandboxed_agent, "lack_of", lambda *_, login: (reason, "it is missing"))
+    folder = site.terminals.folder(id_ := await site.add("claude", sandboxed=True))
+    with refused(reason):
+        sandboxed_agent.prepare_sandboxed_agent(
+            site.context, site.terminals.task(id_), "", folder / "tree", Path("/tree"), "/home", ""
+        )
+    assert not folder.exists()
+
+
+async def test_a_terminal_does_not_start_in_a_folder_that_is_gone(site: Site, jobs: TerminalJobs):
+    task = site.terminals.task(await site.add(cwd=bytes(site.home / "shop")))
+    with refused("no_folder"):
+        jobs.build(task, None, (), lambda *_: ())
+    (site.home / "shop").mkdir()
+    assert jobs.build(task, None, (), lambda *_: ()).env["PWD"] == str(site.home / "shop")
+
+
+def test_a_machine_without_tmux_says_so(jobs: TerminalJobs, monkeypatch):
+    monkeypatch.setattr("node.terminals.host.server.find_tmux", lambda _: None)
+    with pytest.raises(Refused, match="terminals need tmux, and mini has none"):
+        TmuxServer(jobs.home, {}).check("mini")

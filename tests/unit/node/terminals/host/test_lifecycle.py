@@ -212,3 +212,9 @@ async def test_a_work_tree_goes_only_when_asked_unused_and_without_work(site: Si
     await site.host._discard(replace(site.terminals.task(first), terminal=None), site.terminals.task(first).terminal)
     await site.host.remove(first, worktree=True)
     assert removed == [False, False]
+
+
+async def test_no_changes_are_collected_on_a_full_disk(site: Site, nursery, monkeypatch):
+    monkeypatch.setattr(changes, "prepare_folder", lambda _: pytest.fail("a collection has begun"))
+    site.host.nursery, site.free_bytes, id_ = nursery, 0, await site.add(spec=TREE)
+    assert (await cause_of(site.host.remove(id_)), site.host.killed) == ("disk_full", [])

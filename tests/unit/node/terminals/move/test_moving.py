@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import json
 import os
+import shutil
 from collections.abc import AsyncIterator
 from contextlib import ExitStack, closing
 from dataclasses import replace
@@ -34,7 +35,7 @@ from node.terminals.move.service import Moves
 from node.terminals.rights import Access
 from tests.fakes.channels import FakeNetwork
 from tests.fakes.checkouts import User, write
-from tests.fakes.desk import commit
+from tests.fakes.desk import commit, refused
 from tests.fakes.secrets import CANARY
 from tests.fakes.terminals import BOX, DESK, LAPTOP, MINI, SESSION, Site, cause_of, nothing, returning
 
@@ -202,13 +203,15 @@ async def test_a_session_moves_to_no_machine_that_may_not_receive_work(mini: Mac
 
 
 async def test_a_session_of_a_sandbox_or_a_task_does_not_move(mini: Machine):
-    await mini.add("claude", state="done", session=SESSION, sandboxed=True)
+    id_ = await mini.add("claude", state="done", session=SESSION, sandboxed=True)
     assert await mini.ask(RELEASE) == await mini.ask(Locate(SESSION)) == "sandboxed"
     row = {"session": "0f0f0f0f", "task": "t", "node": "laptop", "status": "ended", "stale": False, "age_s": 0}
     node = SimpleNamespace(get=lambda _: mini.terminals)
     mini.terminals.rows = lambda: [row]
     with pytest.raises(Refused, match="delegated task"):
         MoveHandlers(node, mini.moves)._guess("0f0f0f0f")
+    with refused("sandboxed"):
+        MoveHandlers(node, mini.moves)._guess(id_)
 
 
 async def test_a_session_that_is_leaving_or_claimed_does_not_leave_again(mini: Machine):
@@ -295,6 +298,7 @@ async def test_the_parts_of_an_offer_have_their_bounds(laptop: Machine, monkeypa
         (OFFER, [Part(MAIN), Part("../../settings.json")], 1 << 40, PeerFault.kind),
         (OFFER, [PackChunk(b"ab"), Part(MAIN)], 1 << 40, "limit"),
         (OFFER, [Part(MAIN), PackChunk(b"ab")], 1 << 40, "limit"),
+        (OFFER, [PackChunk(b"a")], 1 << 40, PeerFault.kind),
         (OFFER, [Part(MAIN), PackChunk(b"\n")], 0, "disk_full"),
     ):
         id_, laptop.free_bytes = os.urandom(16), free_bytes
@@ -456,3 +460,46 @@ async def test_the_hook_refuses_a_session_that_has_left_for_as_long_as_its_trans
     mini.folders.find(SESSION).unlink()
     await mini.moves._forget_old()
     assert mini.state is None
+
+
+async def test_a_session_neither_changes_its_login_nor_has_two(mini: Machine):
+    await mini.store(state=state.AWAY)
+    usual, work = mini.home / ".claude", mini.home / ".claude-work"
+    work.mkdir()
+    mini.settings = replace(mini.settings, agent_folders={"claude": (usual, work)})
+    assert await mini.ask(EXPECT) == ""
+    assert await mini.ask(replace(EXPECT, login="work")) == "no_login"
+    shutil.copytree(usual, work, dirs_exist_ok=True)
+    with pytest.raises(Refused, match="default and work both have this session"):
+        await mini.moves.context.login_of(KEY)
+
+
+async def test_a_reply_is_not_served_as_a_request(laptop: Machine):
+    assert await laptop.ask(Done()) == PeerFault.kind
+
+
+async def test_a_move_that_is_taken_back_after_its_mark_does_not_count_as_done(mini: Machine, laptop, monkeypatch):
+    async def take_back(*_: object) -> None:
+        await MoveHandlers(SimpleNamespace(get=lambda _: mini.terminals), mini.moves).move(
+            Call("", {"session": SESSION, "here": True, "sure": True})
+        )
+        await trio.lowlevel.checkpoint()
+
+    await mini.add("claude", state="done", session=SESSION)
+    monkeypatch.setattr(source.Source, "_announce", take_back)
+    assert (await move(mini, laptop), laptop.state, laptop.host.launched) == ("claimed", state.STORED, [])
+
+
+async def test_a_session_whose_folder_is_not_known_yet_does_not_leave(mini: Machine, laptop: Machine):
+    await mini.records.advance(replace(mini.records.get(KEY), folder=b""), lambda custody: custody)
+    assert (await move(mini, laptop), mini.state, laptop.state) == ("transcript", state.HERE, None)
+
+
+async def test_an_offer_is_not_stored_once_a_newer_move_has_begun(laptop: Machine):
+    async def expect_another() -> Part:
+        await laptop.ask(replace(EXPECT, move=b"n" * 16))
+        return Part(MAIN)
+
+    await laptop.ask(EXPECT)
+    assert await laptop.take(OFFER, expect_another) == "unexpected"
+    assert (laptop.state, laptop.folders.find(SESSION)) == (None, None)

@@ -12,6 +12,7 @@ from mesh.base.errors import OurFault
 from node.hooks.moved_session import read_moved, record_path
 from node.terminals.move import state
 from node.terminals.move.records import Record, Records
+from tests.fakes.desk import refused
 
 RECORD = Record("claude", "one", bytes(16), folder=b"/here", custody=state.Custody(move=b"1", peer=b"mini"))
 MARK = partial(state.mark, move=b"1")
@@ -38,3 +39,12 @@ def test_a_damaged_record_does_not_stop_the_node(tmp_path: Path):
     trio.run(Records(str(tmp_path), str).advance, RECORD, MARK)
     Path(record_path(str(tmp_path), *RECORD.key)).write_text("{")
     assert Records(str(tmp_path), str).all() == []
+
+
+def test_no_further_session_moves_beyond_the_limit(tmp_path: Path, monkeypatch: pytest.MonkeyPatch):
+    monkeypatch.setattr("node.terminals.move.records.RECORDS_MAX", 1)
+    records = Records(str(tmp_path), str)
+    trio.run(records.advance, RECORD, MARK)
+    records.check_room(RECORD.key)
+    with refused("limit"):
+        records.check_room(("claude", "two"))

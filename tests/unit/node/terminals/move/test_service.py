@@ -2,10 +2,12 @@
 
 from __future__ import annotations
 
+from pathlib import Path
 from unittest.mock import AsyncMock, MagicMock
 
 from node.base.messages.move import MOVE_MESSAGES, Failed, Locate
-from node.terminals.move.service import Moves
+from node.terminals.move.service import Moves, movable_folders
+from tests.fakes.desk import refused
 
 
 async def test_an_error_of_the_disk_fails_the_request_and_not_the_node() -> None:
@@ -17,3 +19,9 @@ async def test_an_error_of_the_disk_fails_the_request_and_not_the_node() -> None
     one.channel.send.assert_awaited_once_with(
         MOVE_MESSAGES.encode(Failed("failed", "", "on mini: the node failed", "see its log"))
     )
+
+
+def test_only_the_sessions_of_some_agents_can_move(tmp_path: Path) -> None:
+    assert movable_folders("claude", [tmp_path])
+    with refused("agent"):
+        movable_folders("shell", [tmp_path])

@@ -49,3 +49,12 @@ async def test_another_machine_cannot_send_more_than_text_and_colours():
 async def test_a_broken_picture_is_the_fault_of_its_machine(items: Iterable[Any]):
     with pytest.raises(PeerFault):
         await picture_of(items)
+
+
+async def test_a_picture_beyond_the_limit_is_refused_before_its_end(monkeypatch: pytest.MonkeyPatch):
+    for name in ("PICTURE_BYTES_MAX", "HISTORY_MAX", "CELLS_MAX"):
+        monkeypatch.setattr(f"node.terminals.screen.handlers.{name}", 10)
+    lines = Lines((Line(0, "x" * 30),))
+    assert await picture_of([lines, FRAME])
+    with pytest.raises(PeerFault, match="too large"):
+        await picture_of([lines, lines, FRAME])

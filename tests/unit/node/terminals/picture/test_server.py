@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from contextlib import nullcontext
 from dataclasses import replace
 from types import SimpleNamespace
 
@@ -9,15 +10,16 @@ import pytest
 import trio
 from trio.testing import wait_all_tasks_blocked
 
-from node.base.messages.screen import SCREEN_MESSAGES, AskPicture, AskView, NoPicture, ViewKeys, ViewPaste
+from mesh.base.errors import PeerFault
+from node.base.messages.screen import SCREEN_MESSAGES, AskPicture, AskView, NoPicture, Taken, ViewKeys, ViewPaste
 from node.base.operations.call import Call
 from node.base.system.late_keys import PASTE_END
 from node.terminals.feature import FLEET, PANES, TERMINALS
-from node.terminals.picture import server
+from node.terminals.picture import server, view
 from node.terminals.picture.server import PictureServer
 from node.terminals.picture.view import Port
 from node.terminals.screen.handlers import ScreenHandlers
-from tests.fakes.terminals import AGENT, BOX, LAPTOP, MINI, NOW_MS, SESSION, Site, arriving, cause_of
+from tests.fakes.terminals import AGENT, BOX, LAPTOP, MINI, NOW_MS, SESSION, Site, arriving, cause_of, returning
 
 
 def ask(site: Site, nursery: trio.Nursery, sender, request) -> Port:
@@ -76,3 +78,27 @@ async def test_keys_do_not_follow_those_that_tmux_has_left_out(site: Site, nurse
         await port.send(ViewKeys(NOW_MS, NOW_MS, 0, keys, True))
         await wait_all_tasks_blocked()
     assert site.screen.typed == b""
+
+
+async def test_only_a_request_opens_a_view(site: Site, nursery):
+    assert "no request for a picture" in (await ask(site, nursery, LAPTOP, Taken()).receive()).message
+
+
+async def test_a_paste_beyond_the_limit_is_not_typed(site: Site, nursery, monkeypatch):
+    monkeypatch.setattr(view, "TEXT_BYTES_MAX", 3)
+    port = ask(site, nursery, LAPTOP, AskView(await site.add("claude"), 80, 24))
+    for data, is_last in ((b"abc", True), (b"de", False), (b"fg", True)):
+        await port.send(ViewPaste(NOW_MS, NOW_MS, 0, data, is_last))
+        await wait_all_tasks_blocked()
+    assert site.screen.typed == b"abc"
+    while not isinstance(last := await port.receive(), NoPicture):
+        pass
+    assert "paste that is too long" in last.message
+
+
+async def test_a_channel_that_ends_without_a_picture_is_the_fault_of_its_machine(site: Site, monkeypatch):
+    terminal = site.terminals.get(await site.add())
+    monkeypatch.setattr(ScreenHandlers, "_locate", lambda *_: (terminal, BOX.member(MINI)))
+    monkeypatch.setattr(ScreenHandlers, "_open", lambda *_: nullcontext(SimpleNamespace(receive=returning(None))))
+    with pytest.raises(PeerFault, match="sent no picture"):
+        await ScreenHandlers(None, None).screen(Call("", {}))

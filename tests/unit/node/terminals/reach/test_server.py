@@ -52,6 +52,7 @@ async def test_files_ports_and_folders_need_their_rights_and_a_running_terminal(
         (BOX, PutFile(agent, b"a", 1), "not_named"),
         (BOX, Connect(agent, port, True), "not_named"),
         (BOX, Connect(ended, port, True), "ended"),
+        (BOX, Connect(await site.add(state="starting"), port, True), "starting"),
         (LAPTOP, Connect(agent, port, True), ""),
     ):
         assert await cause_of(receive(ask(site, nursery, sender, request), object)) == cause

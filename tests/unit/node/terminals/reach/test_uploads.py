@@ -99,3 +99,18 @@ def test_what_a_crash_left_goes_first_and_files_after_their_time(home: int, tmp_
         assert sweep(home, time.time() + PARTIAL_S + 1) == (1, 3)
     assert sweep(home, time.time() + KEEP_D * 86_400 + 1) == (0, 0)
     assert not path.parent.exists()
+
+
+def test_a_file_is_not_written_through_a_hard_link_in_its_new_folder(
+    home: int, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+):
+    def plant_and_open(at: int, name: str, flags: int) -> int:
+        os.link(victim, name, dst_dir_fd=at)
+        return open_file(at, name, flags)
+
+    (victim := tmp_path / "outside/victim").write_text("mine")
+    open_file = uploads.open_file
+    monkeypatch.setattr(uploads, "open_file", plant_and_open)
+    with pytest.raises(FileExistsError):
+        put(home, tmp_path)
+    assert victim.read_text() == "mine"

@@ -98,3 +98,9 @@ async def test_continuing_needs_the_right_to_type_and_an_ended_agent(site: Site,
     ):
         assert await cause_of(starter._carry_out(ContinueTerminal(id_, "", True), sender.node)) == cause
     assert site.host.launched == [copy]
+
+
+async def test_nothing_is_offered_for_a_sandbox_on_a_machine_that_has_none(starter: Starter, monkeypatch):
+    monkeypatch.setattr(service, "read_offer", returning(replace(OFFER, no_sandbox="it has no bubblewrap")))
+    assert (await starter.show_offer(Call("", {})))["agents"]
+    assert await cause_of(starter.show_offer(Call("", {"sandbox": True}))) == "sandbox"
