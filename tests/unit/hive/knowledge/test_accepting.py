@@ -12,6 +12,7 @@ from hive.knowledge import store
 from hive.knowledge.by_hand import Statement
 from hive.knowledge.curator import Curator, Keeping
 from hive.knowledge.lessons import Contribution
+from hive.sharing.writer import RENEW_MS
 from hive.unit import LESSON_KIND, QUOTED, text_pattern
 from mesh.base.clock import Now
 from mesh.base.db import Database
@@ -104,3 +105,31 @@ async def test_the_users_decision_is_followed_before_it_is_acknowledged(curator:
     assert states[-1:] == [["accepted"]]
     await curator.trust.mute_lesson(lesson.key, muted=True)
     assert states[-1] == ["muted"]
+
+
+async def test_no_lesson_is_accepted_past_the_bound(curator: Curator, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr("hive.knowledge.mark_store.ACCEPTED_MAX", 1)
+    other = by("eve", 5)
+    for part in (EVES, other):
+        curator.view.put(part)
+    await curator.accept_all({EVES.key: EVES.unit.content_id})
+    with pytest.raises(Refused, match="accepted already"):
+        await curator.accept_all({other.key: other.unit.content_id})
+    assert (curator.accepted_here(EVES.unit), curator.accepted_here(other.unit)) == (True, False)
+
+
+async def test_no_lesson_is_muted_past_the_bound(curator: Curator, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr("hive.knowledge.trust_store.MUTED_MAX", 1)
+    await curator.trust.mute_lesson(EVES.key, muted=True)
+    with pytest.raises(Refused, match="muted already"):
+        await curator.trust.mute_lesson(by("eve", 5).key, muted=True)
+    assert curator.view.muted == {EVES.key}
+
+
+async def test_records_that_are_outdated_when_written_are_blamed_on_the_clock(curator: Curator, node: FakeNode) -> None:
+    await curator.teach(Statement(TEXT))
+    node.mesh.wall_ms = NOW_MS - RENEW_MS
+    with pytest.raises(Refused, match="clock may be wrong"):
+        await curator.publish_now()
+    node.mesh.wall_ms = NOW_MS
+    await curator.publish_now()

@@ -13,6 +13,7 @@ from hive.knowledge.count_decisions import (
     OwnUnit,
     Tally,
     added,
+    cleaned,
     evidence_untrusted,
     finding_untrusted,
     joined,
@@ -20,7 +21,8 @@ from hive.knowledge.count_decisions import (
     tally_of,
     with_evidence,
 )
-from hive.unit import COUNT_MAX, Context, Finding, Observation, Topic
+from hive.unit import COUNT_MAX, TEXT_BYTES_MAX, Context, Finding, Observation, Topic
+from tests.fakes.secrets import CANARY
 from tests.unit.hive.redaction.test_redact import MADE_UP, PARTS
 
 NOW_MS = 1_800_000_000_000
@@ -172,3 +174,9 @@ def test_only_the_user_changes_the_text_of_a_unit() -> None:
     own, piece = OwnUnit(TEST, text="as accepted"), Evidence(bytes(16), TEST, "approve", NOW_MS, text="other")
     assert with_evidence(own, piece).text == "as accepted"
     assert with_evidence(own, replace(piece, by_hand=True)).text == "other"
+
+
+def test_a_long_subject_is_redacted_too() -> None:
+    raw = Evidence(bytes(16), TEST, "approve", NOW_MS, subject=f"login password={CANARY} " + "a " * TEXT_BYTES_MAX)
+    subject = cleaned(raw, NOW_MS).subject
+    assert (subject.startswith("login"), CANARY in subject) == (True, False)

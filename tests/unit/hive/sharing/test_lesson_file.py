@@ -80,3 +80,9 @@ def test_importing_again_adds_nothing_and_the_number_of_imports_is_limited(monke
             imported.put(connection, second)
         assert imported.decoded(imported.stored(connection)) == first
         assert [imported.delete(connection, keys) for keys in ((), second, first)] == [0, 0, 1]
+
+
+def test_a_lesson_without_a_text_is_rejected_with_that_cause():
+    row = {"category": "lesson", "scope": "global", "positive": 1, "last_observed": "2026-01-01"}
+    found = parsed(row | {"text": " "}, row | {"text": "Use tabs."})
+    assert (found.rejected, [unit.text for unit in found.units.values()]) == ({1: "text: missing"}, ["Use tabs."])

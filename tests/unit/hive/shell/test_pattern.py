@@ -19,10 +19,12 @@ from hive.shell.pattern import (
     matches,
     pattern_of,
     pattern_problem,
+    taught_patterns,
     tool_name,
     well_escaped,
     wildcards,
 )
+from tests.fakes.secrets import SHAPES
 
 COMMANDS = [
     ("pytest tests/x.py -q", "pytest *"),
@@ -283,6 +285,29 @@ def test_a_redacted_line_has_the_pattern_of_the_line_itself(line: str) -> None:
         assert pattern_of("Bash", redact(line), denied=True) == pattern_of("Bash", line, denied=True)
 
 
+@pytest.mark.parametrize("secret", SHAPES)
+def test_a_secret_that_a_wildcard_would_stand_for_teaches_nothing(secret: str) -> None:
+    assert pattern_of("WebFetch", f"https://h.dev/{secret}") is None
+
+
+@pytest.mark.parametrize(
+    ("line", "patterns"),
+    [
+        ('make "a b" /home/me/x', ['make "a b" ~/x']),
+        (
+            "git add a && git commit -m \"$(cat <<'EOF'\nFix\n\nCo-Authored-By: Ann <ann@b.dev>\nEOF\n)\"",
+            ["git add *", "git commit -m Fix"],
+        ),
+    ],
+)
+def test_a_line_teaches_the_same_as_its_redacted_form(line: str, patterns: list[str]) -> None:
+    assert taught_patterns("Bash", line) == taught_patterns("Bash", redact(line)) == patterns
+
+
+def test_a_path_is_relative_to_a_folder_in_the_home() -> None:
+    assert pattern_of("Read", "/home/me/shop/src/a.py", folder="/home/me/shop") == "src/*.py"
+
+
 @pytest.mark.parametrize("line", EXACT)
 def test_a_command_that_is_not_understood_is_learned_as_its_exact_text(line: str) -> None:
     pattern = pattern_of("Bash", line)
@@ -357,6 +382,7 @@ FOLDER = "/srv/me/src/app"
         ("WebFetch", "http://localhost:8080/x", "http://localhost:8080/*"),
         ("WebFetch", "http://8.8.8.8/", None),
         ("WebFetch", "file:///etc/passwd", None),
+        ("WebFetch", f"https://{SHAPES[2].upper()}.dev/", None),  # A secret only in lower case.
         ("mcp__tracker__close", "issue 7", "issue 7"),
         ("mcp__tracker__close", "", None),
     ],
@@ -420,6 +446,8 @@ def test_an_invalid_session_folder_contains_no_path(folder: str) -> None:
         ("https://h.dev/a/*", "WebFetch", "https://h.dev/a/@evil.dev/", True),
         ("https://h.dev/*", "WebFetch", "https://h.dev@evil.dev/", False),
         ("* x", "Bash", "a x", False),
+        ("cat ~/notes.txt *", "Bash", "cat /home/me/notes.txt a", True),
+        ("~/notes/*.txt", "Read", "/home/me/notes/a.txt", True),
     ],
 )
 def test_patterns_written_by_hand(pattern: str, tool: str, subject: str, covered: bool) -> None:

@@ -295,3 +295,14 @@ async def test_a_refusal_tells_the_sender_no_secret() -> None:
         sent = str(await send_offers(network.join(NodeId(b"l" * 16)), MINI, {"a": encode(skill())}))
         nursery.cancel_scope.cancel()
     assert ("is read-only" in sent, TOKEN in sent) == (True, False)
+
+
+def test_a_record_too_large_to_read_back_does_not_replace_the_stored_one(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr("node.learning.sync.store.RECORD_BYTES_MAX", len(encode(skill())))
+    store = Store(tmp_path, ".offer", Offer)
+    store.put("a", skill())
+    with pytest.raises(Refused, match="too large to be kept"):
+        store.put("a", skill(data=b"a longer text\n"))
+    assert store.get("a") == skill()
