@@ -6,7 +6,7 @@ from pathlib import Path
 
 import pytest
 
-from query.indexing.ignore_warnings import index_warnings, stored_warnings
+from query.indexing.ignore_warnings import index_warnings, read_work_tree_file, stored_warnings
 from query.indexing.indexer import catch_up, index_repository, remove_index
 from query.indexing.status import index_status
 from query.indexing.unmatched_ignores import unmatched_lines
@@ -86,3 +86,9 @@ def test_an_uncommitted_file_excludes_and_never_includes(tmp_path: Path, name: s
     assert indexed() == []
     index_repository(shop, None, index)
     assert indexed() == ["narwhal", "beluga"]
+
+
+def test_an_ignore_file_that_is_a_link_is_not_read(tmp_path: Path):
+    (tmp_path / "private").write_text("pricing.md\n")
+    (tmp_path / ".queryignore").symlink_to(tmp_path / "private")
+    assert [read_work_tree_file(str(tmp_path / name)) for name in (".queryignore", "private")] == [None, "pricing.md\n"]

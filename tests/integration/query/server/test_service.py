@@ -12,8 +12,9 @@ from query.access.grant_store import Register
 from query.indexing.ask_local import ask_local
 from query.indexing.indexer import index_repository
 from query.search.browse import NotIndexed
-from query.search.index import Index
+from query.search.index import Index, NoIndex
 from query.search.question import BadQuestion
+from query.search.stale import file_state
 from query.server import indexes
 from query.server import service as rooms
 from query.server.operations import Caller
@@ -225,3 +226,19 @@ def test_without_a_token_pages_keep_their_size_and_lose_nothing(folder):
             read(300)
         with pytest.raises(NotIndexed):
             pool.run_untrusted("kettle", "span", {"id": "1"}, Caller())
+        with pytest.raises(NotIndexed, match="no document"):
+            pool.run_untrusted("kettle", "doc", {"path": "docs/other.md"}, Caller())
+
+
+def test_an_index_that_appears_after_the_look_for_it_is_not_opened(folder, monkeypatch):
+    """It would be kept under the state of a missing file, and so outlive its removal."""
+    away = (folder / "kettle.db").rename(folder / "away")
+
+    def state_before_it_appears(path):
+        state = file_state(path)
+        away.rename(path)
+        return state
+
+    monkeypatch.setattr(indexes, "file_state", state_before_it_appears)
+    with closing(indexes.Indexes(folder)) as pool, pytest.raises(NoIndex):
+        pool.run_untrusted("kettle", "ask", BODY, Caller())

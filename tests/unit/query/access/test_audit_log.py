@@ -164,3 +164,10 @@ def test_a_released_database_opens_whole_even_under_its_running_server(tmp_path,
     assert (old.returncode, verdict.rows, verdict.broken_at, verdict.cuts) == (0, 8, None, [])
     with closing(apsw.Connection(str(tmp_path / "grants.db.version-2"))) as copy:
         assert copy.execute("SELECT count(*) FROM audit").fetchall() == [(4,)]
+
+
+def test_an_anchor_that_is_a_link_is_not_opened(tmp_path):
+    (tmp_path / "grants.head").symlink_to(tmp_path / "elsewhere")
+    with pytest.raises(OurFault, match=r"grants\.head cannot be opened"):
+        Register(tmp_path / "grants.db").close()
+    assert not (tmp_path / "elsewhere").exists()

@@ -5,6 +5,8 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from query.search.question import (
+    ALSO_BYTES_MAX,
+    ALSO_MAX,
     LIMIT_MAX,
     QUESTION_BYTES_MAX,
     TERMS_MAX,
@@ -75,6 +77,13 @@ def test_a_bad_question_has_a_reason(arguments, reason):
         question_untrusted(*arguments)
     assert caught.value.reason == reason
     assert "\n" not in caught.value.message
+
+
+@pytest.mark.parametrize("also", [5, [5], ["b"] * (ALSO_MAX + 1), ["b" * (ALSO_BYTES_MAX + 1)]])
+def test_other_phrasings_are_a_few_short_texts(also):
+    with pytest.raises(BadQuestion, match="also takes up to"):
+        question_untrusted("a", also=also)
+    assert question_untrusted("a", also=["b" * ALSO_BYTES_MAX] * ALSO_MAX).also == ("b" * ALSO_BYTES_MAX,)
 
 
 def test_an_unpaired_surrogate_is_accepted():
