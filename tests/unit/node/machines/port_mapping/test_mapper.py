@@ -20,10 +20,10 @@ class Router:
     """Stands for a protocol's client, so nothing is sent."""
 
     def __init__(self, ip: str) -> None:
-        self.ip, self.is_open = IPv4Address(ip), False
+        self.ip, self.is_open, self.was_asked = IPv4Address(ip), False, False
 
     async def map(self, outer_port: int, life_s: int) -> Lease:
-        self.is_open = True
+        self.is_open = self.was_asked = True
         return Lease(self.ip, outer_port, life_s)
 
     async def unmap(self) -> None:
@@ -60,6 +60,7 @@ async def test_a_port_is_mapped_only_on_request_and_only_while_the_node_runs(
         assert router.is_open == opens
         nursery.cancel_scope.cancel()
     assert not router.is_open
+    assert router.was_asked == (is_on and bound == "here")
 
 
 def test_an_answer_without_the_requests_nonce_is_ignored() -> None:
