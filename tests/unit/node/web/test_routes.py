@@ -245,3 +245,20 @@ async def test_only_a_waiting_task_of_a_revoked_token_is_cancelled_also_after_it
         web.replies["task"] = TASK | {"state": state}
         await web.orders.withdraw_void()
         assert len(web.args_of("cancel")) == count
+
+
+async def test_a_command_from_a_phone_that_may_not_type_is_not_sent_as_a_message(web: Web) -> None:
+    web.replies["session.show"] = {"state": SESSION}
+    phone = token_of("device", "say")
+    with pytest.raises(Refused, match="cannot be run"):
+        await web.ask(SAY, phone, session="s", text="/clear")
+    assert web.args_of("session.say") == []
+    await web.ask(SAY, phone, session="s", text="/clear", as_text=True)
+    assert [args["typed"] for args in web.args_of("session.say")] == [False]
+
+
+async def test_a_session_that_cannot_be_stopped_gets_no_pause(web: Web) -> None:
+    web.replies["fleet"] = [SESSION | {"actions": [{"do": "stop", "refused": "this agent has no hooks"}]}]
+    with pytest.raises(Refused, match="this agent has no hooks"):
+        await web.ask("POST /api/sessions/{session}/stop", PAGE, session="s")
+    assert web.args_of("hold.on") == []

@@ -286,3 +286,13 @@ async def test_a_connection_from_a_relay_is_not_one_of_this_machine(client: Clie
     async with inner, outer:
         connection = connections.Connection(inner, ENTRANCE, trio.CapacityLimiter(1), "192.0.2.1")
         assert await connection.peer(fresh=True) == Peer("remote")
+
+
+async def test_the_code_of_a_hand_over_is_void_once_its_phone_is_revoked(client: Client) -> None:
+    tokens = client.web.tokens
+    phone, device = await tokens.mint(Ticket("device", "phone"))
+    async with client.served(replace(ENTRANCE, takes_cookie=lambda: True)):
+        assert await client.ask("POST /api/login", code=tokens.new_handover(device, phone)) == "ok"
+        code = tokens.new_handover(device, phone)
+        await tokens.revoke(device.id)
+        assert await client.ask("POST /api/login", code=code) == "token"

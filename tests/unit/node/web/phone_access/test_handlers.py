@@ -13,6 +13,10 @@ import pytest
 import trio
 
 from mesh.base.errors import OurFault, Refused, Usage
+from mesh.base.names import base32
+from node.base.config.live import LiveSettings
+from node.base.config.settings import load_settings
+from node.base.home.paths import find_home
 from node.base.operations.call import Call
 from node.base.operations.caller import CallingAgent, ProcessKey
 from node.base.storage.state_file import StateFile
@@ -20,13 +24,16 @@ from node.web import tokens
 from node.web.handlers import TokenHandlers
 from node.web.phone_access import handlers
 from node.web.phone_access.choose_address import Place
+from node.web.phone_access.feature import set_push
 from node.web.phone_access.handlers import LinkHandlers, Opened, PhoneHandlers, Remote
 from node.web.phone_access.lan import LanListener
 from node.web.phone_access.shared_session import LINK_LIFE_S_MAX, Watched, WatchRoute
+from node.web.phone_access.via_relay.remote_ports import RemotePorts
 from node.web.phone_access.via_relay.tunnel import Tunnel
 from node.web.phone_access.ways import LanWay, RelayWay
 from node.web.route import Request
 from node.web.tokens import DIRECT, ON_LAN, VIA_RELAY, Ticket
+from tests.fakes.desks import returning
 from tests.fakes.web_routes import AGENT, Web, token_of
 
 PLACE = Place("192.168.1.5", 8443, True, None, "192.168.1.0/24")
@@ -213,3 +220,38 @@ async def test_the_phones_of_an_earlier_relay_are_revoked(remote: Remote) -> Non
             async with Tunnel(remote, valid, valid, valid, saved).open(way, Call("phone", {})):
                 pass
         assert len(remote.tokens.listed()) == count
+
+
+async def test_no_link_to_the_dashboard_is_made_while_the_interface_is_off(web: Web) -> None:
+    with pytest.raises(Refused, match="the HTTP interface is off"):
+        await TokenHandlers(web.tokens, None, "").dashboard(Call("dashboard", {}))
+
+
+async def test_a_mere_relay_pairs_no_phone(phones: PhoneHandlers) -> None:
+    phones.remote._directory.me.is_mere_relay = True
+    phones.remote._directory.members = list
+    with pytest.raises(Refused) as refused:
+        await pair(phones)
+    assert (refused.value.reason, phones.remote.code.secret) == ("only_relay", "")
+
+
+async def test_the_secret_topic_of_a_push_is_saved_but_not_repeated(remote: Remote, tmp_path: Path) -> None:
+    home = find_home(str(tmp_path), {})
+    live = LiveSettings(home, load_settings(home, {}), {}, lambda *_: None)
+    notices: Any = SimpleNamespace(try_line=returning(""))
+    found: Any = await set_push(home, live, notices, remote, Call("phone.push", {"url": "https://ntfy.test/canary"}))
+    assert ("inbox=any" in found["rule"], "canary" in found["rule"]) == (True, False)
+    assert "canary" in home.config_file.read_text()
+
+
+@pytest.mark.parametrize("relay", [None, SimpleNamespace(is_in=False)])
+async def test_no_port_is_opened_on_a_relay_that_has_left(remote: Remote, relay: object) -> None:
+    async def order(way: RelayWay, open_port: Any) -> None:
+        open_port(None)
+
+    parts: Any = SimpleNamespace(state=None, member=lambda node: relay, due_ms=lambda way: 0, order=order)
+    parts.until_ms = parts.due_ms
+    way = RelayWay("relay.test", "https://authority.test", base32(bytes(16)))
+    with pytest.raises(Refused, match="the relay has left the fleet"):
+        async with Tunnel(remote, parts, RemotePorts(parts), parts, parts).open(way, Call("phone", {})):
+            pass

@@ -2,22 +2,28 @@
 
 from __future__ import annotations
 
+from dataclasses import replace
 from types import SimpleNamespace
 
 import pytest
+import trio
 
-from mesh.base.errors import Refused, Usage
+from mesh.base.errors import PeerFault, Refused, Usage
 from mesh.base.ports import Incoming
 from mesh.discovery.interfaces import LocalAddress
-from node.base.messages.phone import CHALLENGE, PHONE_MESSAGES, PHONES, Connected, PortState
+from node.base.messages.phone import CHALLENGE, PHONE_MESSAGES, PHONES, Connected, OpenPort, PortState
+from node.base.operations.call import Call
+from node.base.peers.purposes import PURPOSE_PHONE_PORT
 from node.cli.text_width import wrapped
 from node.machines.certificates.wording import parse_host
 from node.web.actions import answer_refusal, with_item_actions
 from node.web.listener_rules import Entrance
+from node.web.phone_access.setup import Setup
 from node.web.phone_access.via_relay.admission import Admission, ports_for
 from node.web.phone_access.via_relay.remote_ports import RemotePorts, explain_refusal
 from node.web.phone_access.ways import choose_lan, private_networks
 from node.web.tokens import ALLOW_ASKED, CONSENTS, DIRECT, ON_LAN, VIA_RELAY, Token
+from tests.fakes.desks import Desk
 
 WAYS = (DIRECT, ON_LAN, VIA_RELAY)
 
@@ -112,3 +118,32 @@ def test_the_command_that_allows_port_80_stays_on_one_line():
 def test_a_relay_that_may_not_open_port_80_names_both_remedies():
     hint = explain_refusal("vps", CHALLENGE, PortState(80, "privileged")).hint
     assert hint.index("phone.challenge_port") < hint.index("sysctl")
+
+
+@pytest.mark.parametrize(
+    ("state", "error", "words"),
+    [(PortState(8443, "off"), Refused, "does not forward phones"), (PortState(8444, ""), PeerFault, "another port")],
+)
+async def test_a_port_counts_as_open_only_if_the_relay_has_opened_that_very_one(tmp_path, state, error, words):
+    desk = Desk(tmp_path)
+    arrivals = desk.network.join(desk.mini.node).incoming(PURPOSE_PHONE_PORT.numbers)
+
+    async def answer():
+        await (await arrivals.receive()).channel.send(PHONE_MESSAGES.encode(state))
+
+    async with trio.open_nursery() as nursery:
+        nursery.start_soon(answer)
+        with pytest.raises(error, match=words):
+            async with RemotePorts(desk.node.channels).open(desk.mini, OpenPort(PHONES, 8443), None):
+                pass
+
+
+async def test_a_relay_is_not_offered_at_a_private_address(tmp_path):
+    desk = Desk(tmp_path)
+    relay = replace(desk.mini, roles=frozenset({"relay"}))
+    desk.replica.members = lambda: [relay]
+    desk.node.live.current = SimpleNamespace(phone_acme_directory="https://authority.test")
+    desk.node.overlay = SimpleNamespace(addresses_of=lambda node: ["192.168.1.5:7"])
+    parts = SimpleNamespace(refuse_on_relay=lambda: None, saved=SimpleNamespace(state=None))
+    with pytest.raises(Refused, match="no public address of mini"):
+        await Setup(desk.node, parts, parts, parts, parts).offer(Call("phone.way", {"via": "mini"}))
