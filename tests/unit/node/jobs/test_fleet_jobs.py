@@ -8,13 +8,16 @@ from types import SimpleNamespace
 import msgspec
 import pytest
 
-from mesh.base.errors import Usage
+from mesh.base.errors import Refused, Usage
 from mesh.base.names import base32
 from node.base.operations.call import Call
 from node.base.operations.caller import ProcessKey
 from node.jobs import fleet_jobs
 from node.jobs.plan.plan import Plan, StepPlan
+from node.jobs.result_handlers import result_handlers
 from node.jobs.rights import may_give_commands
+from node.jobs.state.stack import Site, Stack
+from node.jobs.state.update import Update
 from node.tasks.requester.agent_limits import caller_id
 from tests.fakes.job_home import AGENT, COMMAND, FROM_LAPTOP, JOB, LAPTOP, MINI, STRANGER, member, refused, returning
 
@@ -127,3 +130,29 @@ async def test_a_plan_that_comes_as_data_is_checked_like_a_file(home):
     plan = msgspec.to_builtins(Plan((StepPlan("one", run="make", cwd="../other", budget_usd=-1),)))
     with pytest.raises(Usage, match=r"'budget_usd' is a number above 0.*not a folder inside"):
         await home.handlers.start(Call("job.start", {"cwd": "/", "plan": plan}))
+
+
+async def test_a_job_with_pull_requests_takes_no_update_from_the_local_branch(home):
+    run = await home.add(stack=Stack(Site("github", "https://github.com", "ana/shop", "origin", "main")))
+    with pytest.raises(Refused, match="follow the branch on the forge"):
+        await home.fleet.update(JOB, home.base, Update(*[run.job.line] * 5))
+    assert list(run.job.steps) == ["one"]
+
+
+async def test_no_job_starts_after_one_that_is_not_accepted(home):
+    home.node.live.current = SimpleNamespace(
+        jobs_parallel=1, jobs_handoff_pct=0, jobs_handoff_tokens=0, jobs_design="auto", jobs_docs_dir=""
+    )
+    await home.add()
+    with refused("not_accepted"):
+        await home.handlers.start(Call("job.start", {"cwd": str(home.folder), "text": "a goal", "after": JOB}))
+    assert home.store.unfinished() == [JOB]
+
+
+@pytest.mark.parametrize("operation", ["job.diff", "job.apply", "job.fetch"])
+async def test_a_discarded_job_gives_no_result(home, operation):
+    home.fleet.local_handlers |= result_handlers(home.node, home.fleet)
+    home.set(speakers=(LAPTOP.node,))
+    (await home.add(given_by=FROM_LAPTOP)).job.state = "discarded"
+    with refused("discarded"):
+        await home.serve(LAPTOP, operation, cwd=str(home.folder))

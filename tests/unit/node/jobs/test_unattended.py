@@ -80,3 +80,10 @@ async def test_an_agent_gets_no_statistics_of_all_repositories(home):
     history = JobHistory(home.node, home.jobs.ports.work, lambda: home.jobs)
     with refused("agent_caller"):
         await history.stats(Call("job.stats", {}, agent=AGENT))
+
+
+async def test_no_idle_work_runs_before_a_file_is_set(home, idle):
+    await idle._file.save(IdleState())
+    with refused("no_idle_work"):
+        await idle.run_now(Call("idle.run", {}))
+    assert home.store.unfinished() == []

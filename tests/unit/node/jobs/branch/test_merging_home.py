@@ -8,7 +8,7 @@ from msgspec.structs import replace
 from mesh.base.errors import Refused
 from node.base.git.repository import find_repository
 from node.jobs.branch.accept import accept, apply
-from node.jobs.branch.base import Base, retake_base
+from node.jobs.branch.base import Base, retake_base, take_base
 from node.jobs.branch.branch import JobBranch
 from node.jobs.branch.target import find_target
 from node.jobs.state.update import Update
@@ -134,3 +134,14 @@ async def test_the_control_of_a_merge_has_the_old_tests_and_no_new_settings(job)
 async def test_a_job_that_has_waited_does_not_take_the_files_of_another_branch(job):
     git(job.top, "switch", "-qc", "other")
     assert await retake_base(job.line.context, JOB, job.line.base, yes=True) == job.line.base
+
+
+async def test_no_job_starts_with_a_git_that_cannot_merge_it_or_at_a_path_that_cannot_be_shown(tmp_path, monkeypatch):
+    top, context = make_repository(tmp_path / "re\tpo", {"a": ""}), make_context(tmp_path)
+    with refused("path"):
+        await take_base(context, JOB, top)
+    top = top.rename(tmp_path / "repo")
+    monkeypatch.setattr("node.jobs.branch.base.MERGE_SINCE", "99.0")
+    with refused("old_git"):
+        await take_base(context, JOB, top)
+    assert JOB not in git(top, "for-each-ref")

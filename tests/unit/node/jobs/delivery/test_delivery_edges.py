@@ -153,3 +153,8 @@ async def test_a_comment_is_judged_by_the_rights_at_its_first_look_and_a_fix_get
         assert [one.mark for one in await fixes._new_comments(look, layer)] == ["c2", "c3"]
         rights["reader"] = rights["unknown"] = True
     assert layer.note.startswith("comments of unknown are left out")
+
+
+async def test_without_a_token_file_the_setting_is_named():
+    with pytest.raises(Refused, match="Gitea needs a token"):
+        await read_token("")

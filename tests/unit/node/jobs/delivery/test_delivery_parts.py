@@ -52,6 +52,7 @@ GITEA, PINNED = ForgeSettings("gitea"), ForgeSettings("gitea", "https://git.exam
         ("git@gitlab.com:me/group/shop.git", PINNED, "no_forge"),
         ("https://gitlab.example/me/shop", GITEA, "no_forge"),
         ("/srv/git/shop.git", GITEA, "no_forge"),
+        ("git@git.example:me/shop.git", ForgeSettings("gitea", "git.example"), "settings"),
         ("https://git.example/me/..", GITEA, "no_forge"),
         ("https://git.example/me/shop?SECRET", GITEA, "no_forge"),
     ],

@@ -9,7 +9,8 @@ from types import SimpleNamespace
 import pytest
 from msgspec.structs import replace
 
-from mesh.base.errors import Refused
+from mesh.base.errors import PeerFault, Refused
+from node.base.git.command import GitFailed
 from node.jobs import engine
 from node.jobs.branch.base import Base
 from node.jobs.branch.branch import JobBranch
@@ -127,3 +128,44 @@ async def test_a_server_that_repeats_the_token_does_not_get_it_into_a_reply(tmp_
     monkeypatch.setattr(transports, "open_response", lambda *_: nullcontext(SimpleNamespace(status=401)))
     monkeypatch.setattr(transports, "read_body", returning(b"SECRET is wrong"))
     assert await transports.Http("", str(tmp_path / "token")).request("GET", "", None) == (401, b"[token] is wrong")
+
+
+@pytest.mark.parametrize(
+    ("fields", "reason"),
+    [({"full_name": "ben/shop"}, "moved"), ({"archived": True}, "no_push"), ({"permissions": {}}, "no_push")],
+)
+async def test_a_repository_that_has_moved_or_takes_no_push_is_refused(fields, reason):
+    sound = {"full_name": "Ana/shop", "permissions": {"push": True}}
+    assert await forge_with({"GET": sound}).check() == []
+    with refused(reason):
+        await forge_with({"GET": sound | fields}).check()
+
+
+@pytest.mark.parametrize(("status", "error"), [(301, Denied), (403, Denied), (502, PeerFault)])
+async def test_the_body_of_an_error_is_not_taken_for_a_reply(status, error):
+    forge = Forge(SITE, SimpleNamespace(request=returning((status, b"[]"))))
+    with pytest.raises(error, match=f"answered with status {status}"):
+        await forge.find("stage")
+
+
+def test_a_long_goal_is_not_cut_within_a_key():
+    plan = Plan((StepPlan("a", run="make"),), name=f"{'a' * 1_985} {KEY}")
+    job = engine.new_job(JOB, project="shop", text="tasks", base="base", now=1, plan=plan)
+    body = texts.body_of(job, Layer("Title", ("a",), 0, "stage", "head", "base", "main"), None)
+    assert (body.startswith("aaa"), KEY[:12] in body) == (True, False)
+
+
+async def test_a_key_in_the_remotes_refusal_of_a_push_is_not_repeated(job, monkeypatch):
+    async def fail(*_):
+        raise GitFailed(1, f"remote: found {KEY}\nfatal: refused")
+
+    monkeypatch.setattr(Branches, "_run", fail)
+    with pytest.raises(Refused, match="found") as caught:
+        await Branches(job.line, SITE, ForgeSettings()).push(job.end, "stage")
+    assert KEY not in caught.value.message
+
+
+async def test_commits_do_not_pass_as_free_of_secrets_once_the_repository_is_gone(job):
+    (job.top / ".git").rename(job.top.with_name("moved"))
+    with refused("no_repository"):
+        await Branches(job.line, SITE, ForgeSettings()).check_no_secrets(job.end, job.end)

@@ -7,6 +7,7 @@ from types import SimpleNamespace
 import pytest
 from msgspec.structs import replace
 
+from mesh.base.errors import Refused
 from node.jobs.delivery import fixes, layers, watcher
 from node.jobs.delivery.find_forge import ForgeSettings
 from node.jobs.delivery.forge import Check
@@ -15,10 +16,11 @@ from node.jobs.delivery.questions import Questions
 from node.jobs.delivery.stacks import Stacks, _set_status
 from node.jobs.delivery.watcher import Watcher
 from node.jobs.plan.profile import Profile
+from node.jobs.service.start import StartRequest
 from node.jobs.state.events import Order
 from node.jobs.state.job import Landing
 from node.jobs.state.stack import Fix, Layer, Site, Stack
-from tests.fakes.job_home import JOB, refused, returning
+from tests.fakes.job_home import COMMAND, FROM_LAPTOP, JOB, refused, returning
 from tests.fakes.job_lines import JobLine
 from tests.fakes.trees import git, make_repository
 
@@ -196,3 +198,81 @@ async def test_a_verdict_is_given_only_to_a_commit_with_the_files_that_were_chec
     for commit in (line.end, line.result({"a": "other"})):
         await _set_status(SimpleNamespace(set_status=set_status), line.line, job, 1, commit)
     assert statuses == {line.end: "success"}
+
+
+async def test_a_branch_that_somebody_deleted_is_not_pushed_again(home, look):
+    layer = look.stack.layers[0]
+    layer.pushed, layer.head, layer.answers = "ma", "mab", {"push mab": "push"}
+    with refused("deleted"):
+        await advance(home, look)
+    assert look.branches.head == ""
+
+
+async def test_a_stage_does_not_follow_a_branch_that_the_remote_has_lost(home, look):
+    look.stack.layers[0].follows = "below"
+    with refused("deleted"):
+        await advance(home, look)
+    assert (look.stack.layers[0].under, home.inbox.open) == ("m", {})
+
+
+async def test_no_fix_job_starts_from_another_commit_than_the_pushed_one(home, look):
+    layer = look.stack.layers[0]
+    layer.ci, layer.pushed = "red", "ma"
+    home.jobs.prepare = returning(("fix", replace(home.base, commit="with submodules"), ()))
+    with refused("submodules"):
+        await fixes.start(look, layer, [Check("tests", "failure")])
+    assert (layer.fix, home.store.find("fix")) == (None, [])
+
+
+@pytest.fixture
+def stacks(home):
+    return Stacks(home.jobs, ForgeSettings, SimpleNamespace(start=returning()))
+
+
+@pytest.mark.parametrize(
+    ("origin", "state", "is_changed", "words"),
+    [
+        ({"stack": Stack(SITE, is_watched=False)}, "ready", False, "no merged changes"),
+        ({"stack": Stack(SITE, is_watched=False)}, "cancelled", True, "is cancelled"),
+        ({}, "running", True, "not started with --deliver pr"),
+        ({"given_by": FROM_LAPTOP}, "ready", True, "started with --on"),
+        ({}, "ready", True, "none is checked out"),
+    ],
+)
+async def test_a_job_that_has_nothing_to_push_or_nowhere_to_push_it_is_not_delivered(
+    home, stacks, origin, state, is_changed, words
+):
+    home.base = replace(home.base, head=home.base.commit)
+    run = await home.add(**origin)
+    run.job.state = state
+    if is_changed:
+        run.job.line, run.job.landings = "new", [Landing("one", "new")]
+    with pytest.raises(Refused, match=words):
+        await stacks.deliver(JOB)
+    assert run.origin.stack == origin.get("stack")
+
+
+async def test_only_so_many_jobs_are_watched_and_only_those_with_pull_requests(home, stacks, monkeypatch):
+    await home.add(id_="local")
+    with refused("local"):
+        await stacks.watch("local", is_on=True)
+    run = await home.add(stack=Stack(SITE, is_watched=False))
+    monkeypatch.setattr("node.jobs.delivery.stacks.WATCHED_MAX", 0)
+    with refused("limit"):
+        await stacks.watch(JOB, is_on=True)
+    assert not run.origin.stack.is_watched
+
+
+async def test_a_summary_needs_an_open_pull_request(home, stacks):
+    await home.add(stack=Stack(SITE))
+    with refused("no_pull_request"):
+        await stacks.comment(JOB)
+
+
+async def test_no_job_starts_for_a_remote_in_doubt_while_a_person_can_be_asked(home, stacks, monkeypatch):
+    monkeypatch.setattr("node.jobs.delivery.stacks.current_branch", returning("main"))
+    monkeypatch.setattr(Stacks, "_checked_site", returning((SITE, ["ana/shop is a fork"])))
+    home.jobs.ports.profiles.find = returning(SimpleNamespace(top=home.folder, head="m"))
+    with pytest.raises(Refused, match="is a fork"):
+        await stacks.start(StartRequest(home.folder, COMMAND), may_ask=True)
+    assert home.store.unfinished() == []

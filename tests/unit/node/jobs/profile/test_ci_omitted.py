@@ -8,6 +8,7 @@ import pytest
 
 from node.jobs.profile.detect.ci_omitted import OMITTED_MAX, omitted_commands
 from node.jobs.state.events import Ended
+from tests.fakes.secrets import CANARY
 from tests.unit.node.jobs.profile.test_ci_meaning import files
 from tests.unit.node.jobs.profile.test_profiles import ignore, opened, with_machine
 
@@ -79,3 +80,8 @@ def test_steps_of_github_are_named_and_a_release_job_is_no_source():
 def test_commands_beyond_the_limit_are_counted():
     named = omitted("pytest", "pytest", *(f"./step {number}" for number in range(OMITTED_MAX + 2)))
     assert named[OMITTED_MAX:] == ["2 more commands"]
+
+
+def test_an_omitted_command_is_named_without_its_secret():
+    [named] = omitted("pytest", "pytest", f"./seed password={CANARY}")
+    assert (named.startswith("./seed"), CANARY in named) == (True, False)

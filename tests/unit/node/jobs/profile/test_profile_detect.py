@@ -206,3 +206,11 @@ def test_the_tests_of_ci_that_become_no_candidate_are_named():
     )
     workflow = "jobs:\n  test:\n    steps:\n      - run: |\n" + "".join(f"          {line}\n" for line in lines)
     assert list(skipped_tests(workflow.encode())) == ["npm test", "pytest $one", "tox -e ${{ ... }}", "go test ./..."]
+
+
+def test_a_link_to_a_folder_is_neither_listed_as_one_nor_looked_into(tmp_path):
+    (tmp_path / "outside").mkdir()
+    (tmp_path / "outside/private.py").write_text("")
+    (tmp_path / "top/src").mkdir(parents=True)
+    (tmp_path / "top/tests").symlink_to(tmp_path / "outside")
+    assert read_files(tmp_path / "top").names == ("src/", "tests")

@@ -16,6 +16,7 @@ from node.jobs.profile.record import Record, Version, card_text, state_of, with_
 from node.jobs.state.actions import RunAgent
 from node.jobs.state.events import Ended
 from node.jobs.work.ports import Machine
+from tests.fakes.secrets import CANARY
 
 LAPTOP, TOWER = (Machine(f"{name}-id", name, "linux-x86_64", True) for name in ("laptop", "tower"))
 MAC = Machine("mac-id", "mac", "macos-arm64", False)
@@ -251,3 +252,14 @@ async def test_the_setup_builds_the_environments_of_tox_if_the_check_then_passes
     built = f"{PIP.command} && PATH=$PWD/.venv/bin:$PATH tox -e py --notest --skip-pkg-install"
     profile = (await found.run(lambda: 1)).profile
     assert (profile.check, profile.setup) == ("tox -e py", built if outcome == "ok" else "auto")
+
+
+async def test_the_agents_last_words_are_told_without_a_secret():
+    def answer(action, setup):
+        if isinstance(action, RunAgent):
+            return {"outcome": "ok", "message": f"It needs password={CANARY}"}
+        return {"outcome": "failed"}
+
+    found, _ = with_installs(answer)
+    assert await found.run(lambda: 1) is None
+    assert ("It needs" in found.why_none(), CANARY in found.why_none()) == (True, False)

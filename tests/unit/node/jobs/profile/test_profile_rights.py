@@ -84,3 +84,12 @@ async def test_a_proof_has_the_internet_only_for_the_commands_of_a_person(home, 
         await prover.prove("check", Profile("what the agent named"), is_agreed=False)
     assert [site.is_auto for _, site in home.performed] == [not by_agent, False, False]
     assert {site.is_offline for _, site in home.performed} == {by_agent}
+
+
+async def test_a_proof_needs_a_repository_and_a_machine_that_takes_tasks(home):
+    around = handlers._Surroundings(home.node, home.context, home.jobs.ports.work)
+    with refused("no_repository"):
+        await around.find(home.folder)
+    with refused("no_machine"):
+        async with around.open_prover("proof", SimpleNamespace(top=home.folder)):
+            pass

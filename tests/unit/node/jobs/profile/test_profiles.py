@@ -219,3 +219,25 @@ async def test_an_edit_of_the_sign_of_a_passed_test_is_no_yes_to_the_proposed_co
     proposed = Profile("pytest", test_one="pytest {test}")
     ((_, command, is_agreed),) = await proved_by_edit(tmp_path, nursery, proposed, "test_passed", "1 passed")
     assert ("pytest" in command, is_agreed) == (True, False)
+
+
+async def test_without_a_proposal_there_is_nothing_to_use_or_to_reject(tmp_path, nursery):
+    profiles, _ = opened(tmp_path, nursery)
+    repository = await profiles.find(tmp_path)
+    before = profiles.record(repository)
+    for act, words in ((profiles.use, "no profile to use"), (profiles.reject, "no profile is proposed")):
+        with pytest.raises(Refused, match=words):
+            await act(repository)
+    assert profiles.record(repository) == before
+
+
+async def test_a_job_that_waits_for_a_profile_ends_when_that_is_rejected(tmp_path, nursery):
+    profiles, around = opened(tmp_path, nursery)
+
+    async def reject():
+        await around.asked.wait()
+        await profiles.reject(await profiles.find(tmp_path))
+
+    nursery.start_soon(reject)
+    with trio.fail_after(5), pytest.raises(Refused, match="was rejected"):
+        await profiles.wait(tmp_path, {})

@@ -8,13 +8,15 @@ from types import SimpleNamespace
 
 import pytest
 
+from mesh.base.errors import Refused
 from node.base.messages.hold import FLEET, Hold
 from node.base.messages.tasks import KIND_RUN, TaskSpec
 from node.jobs.branch.base import TakenBase
 from node.jobs.plan.plan import Plan, StepPlan
 from node.jobs.service import jobs
 from node.jobs.service.run_action import site_of
-from node.jobs.service.start import AGENT_BUDGET_USD, StartRequest
+from node.jobs.service.start import AGENT_BUDGET_USD, COMMANDS_BYTES_MAX, StartRequest
+from node.jobs.state.stack import Site, Stack
 from node.jobs.work.submit import with_step_config
 from node.tasks.requester.agent_limits import OPEN_MAX
 from node.tasks.state.task import WORKED, Task
@@ -85,3 +87,17 @@ async def test_no_job_starts_beyond_the_limit_and_no_goal_under_a_hold(home, sta
     assert (await start(COMMAND))["state"] == "held"
     with refused("limit"):
         await start(COMMAND)
+
+
+async def test_no_pull_requests_start_from_a_base_that_is_not_the_named_commit(home, start):
+    stack = Stack(Site("github", "https://github.com", "ana/shop", "origin", "main"))
+    with refused("submodules"):
+        await start(COMMAND, stack=stack, ref="1" * 40)
+    assert home.store.unfinished() == []
+    assert (await start(COMMAND, stack=stack, ref=home.base.commit))["state"] == "running"
+
+
+async def test_the_commands_of_an_agents_job_have_a_bound(home, start):
+    with pytest.raises(Refused, match="KiB in all"):
+        await start(Plan((StepPlan("one", run="a" * COMMANDS_BYTES_MAX),)), agent=replace(AGENT, address="session"))
+    assert home.store.unfinished() == []

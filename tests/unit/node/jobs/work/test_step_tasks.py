@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import json
 from dataclasses import replace
 from pathlib import Path
 from types import SimpleNamespace
@@ -11,6 +12,8 @@ import trio
 
 from mesh.base.errors import Usage
 from node.base.config.model_endpoint import Endpoint
+from node.base.messages.agents import AgentReport
+from node.base.messages.auto_setup import AutoSetup, Install
 from node.base.messages.tasks import KIND_RUN, TaskSpec
 from node.jobs.state.actions import AskModel, Cancel, Offer, Quote, RunAgent, RunCommand
 from node.jobs.work import ended, model
@@ -21,7 +24,8 @@ from node.jobs.work.run import ActionRun
 from node.jobs.work.submit import StepSubmitter, key_of, with_step_config
 from node.jobs.work.work import Work
 from node.tasks.state.task import Task
-from tests.fakes.job_home import MINI, returning
+from tests.fakes.job_home import MINI, refused, returning
+from tests.fakes.trees import make_repository
 
 KEY = "ghp_" + "Ab3dE6gH9jK2mN5pQ8sT1vW4yZ7bC0eF3hJ6"
 SITE = JobSite("job", Path("/shop"), base="base")
@@ -165,3 +169,34 @@ def test_a_machine_that_has_not_heard_of_the_others_for_long_counts_as_alone(con
     assert not work.alone()
     context.directory.members = lambda: [replace(MINI, linked=False)]
     assert "could miss a hold" in work.alone()
+
+
+@pytest.mark.parametrize("place", ["error", "outage", "outside", "setup"])
+async def test_what_a_failed_task_says_of_itself_enters_a_job_without_secrets(context, monkeypatch, place):
+    def said(here):
+        return f"tried {KEY}" if here == place else ""
+
+    monkeypatch.setattr(ended, "read_output", returning(""))
+    spec = await StepSubmitter(context).draft(SITE, CHECK, 0)
+    spec = replace(spec, auto_setup=AutoSetup((Install("pip", "", said("setup") or "pip install"),)))
+    task = Task(key_of(context, CHECK.id, "0"), MINI.node, spec, "failed", 1, detail=said("error"))
+    task = replace(task, reason="setup" if place == "setup" else "agent", agent=AgentReport(outage=said("outage")))
+    found = await ended.ended_of(context, CHECK.id, task, ended.StepReport(outside=said("outside")), "base", SITE.top)
+    assert ("tried" in repr(found), KEY in repr(found)) == (True, False)
+
+
+def test_the_reasons_of_a_model_are_kept_without_secrets():
+    body = json.dumps({"choices": [{"message": {"content": f"FAIL: it adds {KEY}"}}]}).encode()
+    passed, [reason] = model.parse_judgement_untrusted(body)
+    assert (passed, "it adds" in reason, KEY in reason) == (False, True, False)
+
+
+async def test_no_task_is_recorded_without_its_repository_or_on_a_full_disk(home, context):
+    site, key = replace(SITE, top=home.folder / "shop"), key_of(context, CHECK.id, "0")
+    with refused("no_repository"):
+        await StepSubmitter(context).record(site, key, None, None, None)
+    make_repository(site.top, {"a": ""})
+    context.free_bytes, context.space = lambda folder: 0, SimpleNamespace(make_room=returning())
+    with refused("disk_full"):
+        await StepSubmitter(context).record(site, key, None, None, None)
+    assert context.store.get(key) is None
