@@ -69,13 +69,14 @@ async def test_targets_of_links_count_as_run_files(tmp_path: Path):
     assert await (await merging(tmp_path)).find_run_later() == ("hooks", "tools", "tools/claude")
 
 
-async def test_an_old_git_is_distinguished_from_a_conflict(tmp_path: Path):
+@pytest.mark.parametrize(("code", "reason"), [(129, "old_git"), (128, "git")])
+async def test_an_old_or_failing_git_is_distinguished_from_a_conflict(tmp_path: Path, code: int, reason: str):
     make_repository(tmp_path / "shop", {"a": "1\n"})
     real = shutil.which("git")
-    (tmp_path / "git").write_text(f'#!/bin/sh\ncase "$*" in *merge-tree*) exit 129;; esac\nexec {real} "$@"\n')
+    (tmp_path / "git").write_text(f'#!/bin/sh\ncase "$*" in *merge-tree*) exit {code};; esac\nexec {real} "$@"\n')
     (tmp_path / "git").chmod(0o755)
     m = await merging(tmp_path, {**os.environ, "PATH": f"{tmp_path}:{os.environ['PATH']}"})
     tree = await m.snapshot_tree()
     with pytest.raises(Refused) as refused:
         await m.merge(tree, tree, tree)
-    assert refused.value.reason == "old_git"
+    assert refused.value.reason == reason

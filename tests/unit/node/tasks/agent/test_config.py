@@ -8,13 +8,14 @@ from pathlib import Path
 
 import pytest
 
+from mesh.base.codec import Malformed, encode
 from node.base.agents.catalog import JOB_AGENTS, task_part
 from node.base.agents.claude.markdown import make_passive
 from node.base.agents.claude.permissions import placed_rules, portable_rules
 from node.base.agents.codex.rules import read_rules
 from node.base.agents.config import Collector, Origin, Target
 from node.base.messages.agent_config import INSTRUCTIONS_BYTES_MAX, AgentConfig, ConfigFile
-from node.tasks.agent.config import _config_in_tree
+from node.tasks.agent.config import _config_in_tree, read_config_untrusted
 from node.tasks.agent.config_files import ProjectFiles
 from node.tasks.requester.agent_config import left_out_line
 from tests.fakes.checkouts import write
@@ -184,3 +185,10 @@ def test_secrets_of_personal_and_ignored_files_stay_at_home_and_are_named(tmp_pa
     assert ("private" in config + line, config.count("kept-")) == (False, 4)
     for words in ("~/.netrc", "credentials.json", "a/link", "SKILL.md", "CLAUDE.md", "allow perm", "servers a, b"):
         assert words in line
+
+
+@pytest.mark.parametrize("field", ["model", "effort"])
+def test_neither_model_nor_effort_can_be_an_option(field: str):
+    assert getattr(read_config_untrusted(encode(AgentConfig(**{field: "high"}))), field) == "high"
+    with pytest.raises(Malformed, match="model or effort"):
+        read_config_untrusted(encode(AgentConfig(**{field: "--yolo"})))

@@ -13,6 +13,7 @@ import pytest
 from mesh.base.errors import Refused
 from node.base.messages.terminals import TerminalSpec
 from node.hooks.gate.compiled import compile_rules
+from node.tasks.agent import denied_files
 from node.tasks.agent.denials import compile_carried
 from node.tasks.agent.denied_files import (
     _close,
@@ -112,3 +113,12 @@ def test_an_agent_that_takes_over_a_copy_adds_what_its_own_sandbox_closes(tmp_pa
     task: Any = SimpleNamespace(key=None, spec=spec)
     close_for_successor(context, task)
     assert load_closed(tmp_path) == ClosedPaths(hidden=("first", "second"))
+
+
+def test_more_closed_files_than_a_sandbox_can_close_are_refused(tmp_path: Path, monkeypatch: pytest.MonkeyPatch):
+    monkeypatch.setattr(denied_files, "HIDDEN_MAX", 2)
+    fitting = ClosedPaths(hidden=("key",), read_only=("docs",))
+    denied_files._store(tmp_path, fitting)
+    with pytest.raises(Refused, match="3 files are closed to the agent"):
+        denied_files._store(tmp_path, ClosedPaths(hidden=("key", "other"), read_only=("docs",)))
+    assert load_closed(tmp_path) == fitting

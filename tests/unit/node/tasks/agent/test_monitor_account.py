@@ -10,6 +10,7 @@ from node.base.agents.task_events import AgentFinished, AgentText, AgentWarning,
 from node.base.messages.agents import MESSAGE_BYTES_MAX, AgentReport
 from node.tasks.agent.monitor import AgentAccount
 from node.tasks.executor.credential_proxy import COST_LIMIT_REACHED
+from tests.fakes.secrets import CANARY
 
 
 def over(
@@ -137,3 +138,8 @@ def test_claudes_typed_error_counts_although_its_result_has_only_words(
     reply = read_line({"type": "assistant", "error": error, "message": message})
     ended = account(*reply, *read_line({"type": "result", "subtype": "success", "is_error": True, "result": words}))
     assert (bool(ended.report.outage), ended.report.is_refusal, ended.final_state(1)[1]) == found
+
+
+def test_the_report_of_an_outage_has_no_secret():
+    outage = account(over(f"API Error: 529 Overloaded at https://ana:{CANARY}@models.invalid")).report.outage
+    assert ("529 Overloaded" in outage, CANARY in outage) == (True, False)

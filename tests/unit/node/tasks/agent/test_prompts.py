@@ -101,3 +101,23 @@ async def test_a_prompt_does_not_show_the_login_that_the_agent_was_given(worker:
         record_login(at, [key.encode()])
     await agent.ask("a", f"echo {key}")
     assert [body.command for body in worker.prompts.waiting()] == [f"echo {'*' * len(key)}"]
+
+
+@pytest.mark.parametrize("tool", ["", "x" * 201, ["Bash"]], ids=["empty", "too long", "no text"])
+async def test_a_prompt_that_names_no_tool_is_denied_and_not_shown(worker: Worker, tool: object):
+    agent = await running(worker)
+    write(agent.folder, {"a.asked": json.dumps({"tool_name": tool, "tool_input": {}})})
+    await agent.ask("b")
+    assert agent.answers() == {"a": "deny"}
+    assert [body.command for body in worker.prompts.waiting()] == ["make deploy"]
+
+
+async def test_a_question_is_not_answered_for_always(worker: Worker):
+    agent = await running(worker)
+    questions = [{"question": "Which one?", "options": [{"label": "red"}, {"label": "blue"}]}]
+    asked = {"tool_name": "AskUserQuestion", "tool_input": {"questions": questions}}
+    write(agent.folder, {"a.asked": json.dumps(asked)})
+    await worker.prompts._scan(agent.task, agent.handled)
+    assert not await agent.answer(worker.mini, reason="red", always=True)
+    assert agent.answers() == {}
+    assert await agent.answer(worker.mini, reason="red")

@@ -18,7 +18,13 @@ from node.base.messages.agents import AgentReport, AgentSpec
 from node.base.messages.steps import SecondSandbox, StepSpec
 from node.tasks.agent import task_gate
 from node.tasks.agent.config import load_config, write_home
-from node.tasks.agent.conversations import SESSION_FILES, earlier_task, save_session_files
+from node.tasks.agent.conversations import (
+    CONVERSATION_FILE,
+    SESSION_FILES,
+    earlier_task,
+    restore_conversation,
+    save_session_files,
+)
 from node.tasks.agent.denials import load_inheritance
 from node.tasks.agent.denied_files import record_denied_files
 from node.tasks.agent.setup import AgentSetup, check_agent, prepare_agent
@@ -190,3 +196,38 @@ def test_an_agent_s_files_are_not_written_through_links_that_a_setup_left(worker
     with pytest.raises(OurFault):
         start(worker, task)
     assert (files_in(worker.top / "private"), (home / "notes").read_text()) == ({"key": "mine"}, "sent")
+
+
+def test_no_file_is_written_through_a_link_that_is_back_after_its_deletion(
+    worker: Worker, monkeypatch: pytest.MonkeyPatch
+):
+    write(worker.top, {"key": "mine"})
+    home = worker.folder(worker.task(agent=CLAUDE)) / "home"
+    (home / "notes").symlink_to(worker.top / "key")
+    with monkeypatch.context() as patch:
+        patch.setattr(os, "unlink", lambda name, dir_fd: None)
+        with pytest.raises(FileExistsError):
+            write_home(home, [ConfigFile("notes", b"sent")])
+    assert (worker.top / "key").read_text() == "mine"
+
+
+def test_a_conversation_is_not_restored_through_a_link(worker: Worker):
+    before = replace(worker.task(state="done", agent=CLAUDE), agent=AgentReport(session="s1"))
+    write(worker.folder(before), {CONVERSATION_FILE: "said"})
+    write(worker.top, {"key": "mine"})
+    home = worker.folder(worker.task(agent=CLAUDE)) / "home"
+    restore_conversation(worker.context, before, home)
+    [restored] = files_in(home)
+    (home / restored).unlink()
+    (home / restored).symlink_to(worker.top / "key")
+    with pytest.raises(OurFault, match="cannot be copied"):
+        restore_conversation(worker.context, before, home)
+    assert (worker.top / "key").read_text() == "mine"
+
+
+@pytest.mark.parametrize(("lost", "reason"), [("PATH", "no_agent"), ("ANTHROPIC_API_KEY", "no_login")])
+def test_an_agent_that_has_lost_its_program_or_login_gets_nothing(worker: Worker, lost: str, reason: str):
+    task = worker.task(agent=CLAUDE)
+    worker.context.environment[lost] = str(worker.top) if lost == "PATH" else ""
+    assert refusal(worker, task) == reason
+    assert files_in(worker.folder(task) / "home") == {}

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from dataclasses import replace
 from pathlib import Path
+from types import SimpleNamespace
 from typing import Any
 
 import pytest
@@ -154,3 +155,21 @@ async def test_a_file_that_a_fetched_one_replaces_is_no_loss_between_calls(tmp_p
         send(desk, *file("notes"))
         await fetch(desk, shop.top, yes=True)
         assert (texts(shop.top), shop.losses()) == ({"notes": "new"}, [])
+
+
+async def test_no_more_of_a_file_is_stored_than_was_announced(tmp_path):
+    async with open_desk(tmp_path) as desk:
+        task = await desk.add()
+        send(desk, file("out")[0], FileChunk(b"too much"))
+        with pytest.raises(PeerFault, match="more than it announced"):
+            await receive_files(desk.context, task, ["out"], desk.folder(task), of_result=True)
+        assert "too much" not in texts(desk.folder(task)).values()
+
+
+def test_an_artifact_does_not_replace_another_with_the_same_name_on_this_disk(tmp_path):
+    """Two spellings of a path stand for a disk that ignores case."""
+    write(tmp_path, {"1": "first", "2": "second"})
+    received = SimpleNamespace(files={b"out/a": tmp_path / "1", b"out/./a": tmp_path / "2"})
+    with refused("conflict"):
+        receiving._name_files(tmp_path, received)
+    assert sorted(texts(tmp_path).values()) == ["first", "second"]

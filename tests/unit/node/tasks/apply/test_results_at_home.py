@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import os
+import shutil
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
 from dataclasses import dataclass, replace
@@ -14,7 +15,7 @@ import pytest
 from mesh.base.errors import Refused
 from node.base.git.bare import make_bare
 from node.base.git.repository import find_repository
-from node.base.messages.agents import AgentSpec
+from node.base.messages.agents import AgentReport, AgentSpec
 from node.base.operations.caller import CallingAgent
 from node.tasks.apply import change
 from node.tasks.apply.chain import Chain, join
@@ -51,7 +52,7 @@ class Home:
 
 @asynccontextmanager
 async def with_result(
-    folder: Path, changes: dict[str, str | None], unsaved: dict[str, str] | None = None
+    folder: Path, changes: dict[str, str | None], unsaved: dict[str, str] | None = None, **spec: object
 ) -> AsyncIterator[Home]:
     """Make a repository with some ``unsaved`` files, and a task that got those and has changed some."""
     top = make_repository(folder / "shop", {"a": "first\n"})
@@ -59,7 +60,7 @@ async def with_result(
     sent = commit(top, "main", unsaved or {})
     result = TaskResult(commit(top, sent, changes), files_changed=len(changes), is_kept=True)
     async with open_desk(folder) as desk:
-        task = await desk.add(spec={"tree": sent}, origin=bytes(top), result=result)
+        task = await desk.add(spec={"tree": sent, **spec}, origin=bytes(top), result=result)
         make_bare(desk.folder(task) / "back", sha256=False, alternates=[top / ".git/objects"])
         yield Home(desk, top, task)
 
@@ -228,3 +229,21 @@ async def test_a_file_that_a_result_deletes_is_no_loss_between_calls(tmp_path):
             pass
         await home.apply()
         assert shop.losses() == []
+
+
+async def test_a_result_whose_folder_is_gone_is_not_applied(tmp_path):
+    async with with_result(tmp_path, {"a": "by the task"}) as home:
+        shutil.rmtree(home.desk.folder(home.task))
+        with refused("no_result"):
+            await home.apply()
+        assert texts(home.top) == {"a": "first\n"}
+
+
+async def test_an_applied_task_does_not_stand_for_its_follow_up_but_names_it(tmp_path):
+    async with with_result(tmp_path, {"a": "by the task"}, agent=AgentSpec("claude", "go")) as home:
+        await home.apply()
+        more = AgentSpec("claude", "more", continues=home.task.key.task)
+        second = await home.desk.add(spec={"agent": more}, result=home.task.result, agent=AgentReport(session="s1"))
+        with pytest.raises(Refused, match="already applied") as caught:
+            await home.apply()
+        assert caught.value.hint.endswith(f"hivemesh apply {second.text_id[:12]}")

@@ -92,3 +92,25 @@ def test_a_failed_write_names_the_file_and_not_its_temporary_copy(
         with pytest.raises(PermissionError) as caught:
             tree.put(b"out/report.txt", source, None)
     assert caught.value.filename == b"out/report.txt"
+
+
+def test_a_link_with_the_name_of_the_temporary_file_is_not_written_through(tmp_path: Path, source: Path):
+    (tmp_path / "key").write_text("mine")
+    with WorkTree(tmp_path / "top") as tree:
+        (tmp_path / "top" / os.fsdecode(tree.temporary)).symlink_to(tmp_path / "key")
+        with pytest.raises(FileChanged):
+            tree.put(b"a", source, None)
+    assert ((tmp_path / "key").read_text(), os.listdir(tmp_path / "top")) == ("mine", [])
+
+
+def test_a_folder_that_has_just_become_a_link_is_not_listed(
+    tmp_path: Path, source: Path, monkeypatch: pytest.MonkeyPatch
+):
+    (folder := tmp_path / "top" / "folder").mkdir()
+    with WorkTree(tmp_path / "top") as tree:
+        seen = tree.stamp(b"folder")
+        monkeypatch.setattr(tree, "stamp", lambda path: seen)
+        folder.rmdir()
+        folder.symlink_to(tmp_path)
+        with pytest.raises(OSError, match="folder"):
+            tree.obstacle(b"folder", ())

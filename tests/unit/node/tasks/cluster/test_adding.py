@@ -12,7 +12,7 @@ from types import SimpleNamespace
 import pytest
 import trio
 
-from mesh.base.errors import Usage
+from mesh.base.errors import Refused, Usage
 from node.tasks import cluster_handlers
 from node.tasks.cluster import gateway
 from node.tasks.cluster.batch import EXPOSED, PROBED
@@ -30,11 +30,13 @@ class Site:
     Attributes:
         shared: The folder that the cluster's jobs see.
         is_busy: Jobs stay in the queue.
+        job: How the engine lists each job.
     """
 
     def __init__(self, desk: Desk, folder: Path) -> None:
         self.desk, self.shared, self.is_busy = desk, folder / "shared", False
         self.queue: dict[tuple[str, int], EngineJob] = {}
+        self.job = EngineJob("1", "waiting", "PENDING")
         self.was_listed = trio.Event()
         self.table = desk.context.clusters
         overlay = SimpleNamespace(announce_clusters=lambda names: None)
@@ -48,7 +50,7 @@ class Site:
         return None
 
     async def submit(self, name: str, commands: list[list[str]], limit_s: int) -> list[str]:
-        self.queue[name, 0] = EngineJob("1", "waiting", "PENDING")
+        self.queue[name, 0] = self.job
         if not self.is_busy:
             self._run(*self.shared.glob("*/probe-*/order.*"))
         return ["1"]
@@ -110,3 +112,27 @@ async def test_a_cluster_with_an_unfinished_task_is_neither_replaced_nor_removed
     with refused("busy"):
         await site.handlers.remove(call("cluster.remove", name="hpc"))
     assert site.table.named["hpc"].partition == "first"
+
+
+@pytest.mark.parametrize(
+    ("job", "why"),
+    [
+        (EngineJob("1", "ended", "FAILED"), "ended without a result"),
+        (EngineJob("1", "waiting", "PENDING", "PartitionConfig", patience_s=0), "would never start"),
+    ],
+    ids=["ended", "hopeless"],
+)
+async def test_a_cluster_whose_test_job_cannot_succeed_is_not_added(site: Site, job: EngineJob, why: str):
+    site.is_busy, site.job = True, job
+    with trio.fail_after(5), pytest.raises(Refused, match=why):
+        await site.add()
+    assert site.table.named == {}
+
+
+async def test_at_the_limit_a_cluster_can_be_replaced_and_none_added(site: Site, monkeypatch: pytest.MonkeyPatch):
+    monkeypatch.setattr(cluster_handlers, "CLUSTERS_MAX", 1)
+    await site.add(partition="first")
+    with refused("limit"):
+        await site.add("other")
+    await site.add(partition="second")
+    assert {name: cluster.partition for name, cluster in site.table.named.items()} == {"hpc": "second"}

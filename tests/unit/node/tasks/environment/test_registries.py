@@ -155,3 +155,11 @@ def test_a_mirror_shows_no_credentials_and_no_hidden_file_behind_its_links(tmp_p
     binds, _ = show_mirror(f"{home}/wheels", home, [f"{home}/node"])
     assert {bind.source for bind in binds if not bind.link} == {f"{home}/wheels", f"{home}/dist/b.whl"}
     assert show_mirror(f"{home}/.aws", home, [])[0] == []
+
+
+def test_a_linked_folder_in_a_mirror_is_not_searched_for_packages(tmp_path: Path):
+    home = home_with(tmp_path := tmp_path.resolve(), {"wheels/a": "", "private/a": "", "dist/b.whl": ""})["HOME"]
+    (tmp_path / "private/b.whl").symlink_to(tmp_path / "dist/b.whl")
+    (tmp_path / "wheels/more").symlink_to(tmp_path / "private")
+    binds, _ = show_mirror(f"{home}/wheels", home, [])
+    assert [bind.source for bind in binds] == [f"{home}/wheels"]

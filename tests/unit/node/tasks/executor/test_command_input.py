@@ -8,6 +8,7 @@ from pathlib import Path
 
 import pytest
 
+from node.base.system.files import opened_folder
 from node.tasks.executor.command_input import DATA_BYTES_MAX, CommandInput, input_frames, read_taken
 
 
@@ -74,3 +75,12 @@ def test_a_command_that_closes_its_input_needs_no_more(given: Given):
     taken = read_taken(given.at)
     assert taken is not None
     assert taken[1]
+
+
+def test_the_count_is_not_written_into_a_hard_link(tmp_path: Path):
+    (tmp_path / "key").write_text("mine")
+    os.link(tmp_path / "key", tmp_path / "taken")
+    os.mkfifo(tmp_path / "input")
+    with opened_folder(tmp_path) as at, pytest.raises(FileExistsError):
+        CommandInput(at)
+    assert (tmp_path / "key").read_text() == "mine"

@@ -131,3 +131,12 @@ def test_processes_and_memory_of_a_tree_are_added_up(folder: Path):
         os.kill(pid, 9)
         os.waitpid(pid, 0)
         os.close(fd)
+
+
+@pytest.mark.parametrize(("link", "target"), [("tmp", "outside"), ("tree/link", "outside/large")])
+def test_nothing_behind_a_link_counts(folder: Path, link: str, target: str):
+    (folder / "outside").mkdir()
+    (folder / "outside/large").write_bytes(os.urandom(MIB))
+    (folder / "tmp").rmdir()
+    (folder / link).symlink_to(folder / target)
+    assert total(folder) < MIB

@@ -115,3 +115,32 @@ def test_a_cluster_s_job_ends_its_command_when_the_gateway_cancels(folder: Path,
     (folder / batch.CANCEL).touch()
     in_fork(lambda: batch.main(str(folder), {"hidden": [], "job": packed(job_of(folder, SLOW)), "input": False}))
     assert read_exit(folder).outcome == "cancelled"
+
+
+def link_to_key(folder: Path, name: str) -> Path:
+    """Make a hard link in a task's folder, as a command without mounts of its own could."""
+    (key := folder.with_name("key")).write_text("mine")
+    os.link(key, folder / name)
+    return key
+
+
+def test_the_exit_is_not_written_into_a_hard_link(folder: Path):
+    key = link_to_key(folder, "exit.new")
+    with opened_folder(folder) as at, pytest.raises(FileExistsError):
+        Executor(at, job_of(folder, ""), -1)
+    assert key.read_text() == "mine"
+
+
+def test_the_ids_of_the_processes_are_not_written_into_a_hard_link(folder: Path):
+    key = link_to_key(folder, "birth")
+    with opened_folder(folder) as at:
+        Executor(at, job_of(folder, ""), -1)._write_birth(os.getpid())
+    assert key.read_text() == "mine"
+
+
+def test_no_collector_starts_with_a_hard_link_for_its_result(folder: Path):
+    key = link_to_key(folder, "result.new")
+    with opened_folder(folder) as at:
+        executor = Executor(at, job_of(folder, "", after=step(folder, "echo work")), -1)
+        assert executor._start_collector(executor._control) is None
+    assert key.read_text() == "mine"

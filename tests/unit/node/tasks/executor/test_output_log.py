@@ -5,6 +5,7 @@ from __future__ import annotations
 import errno
 import os
 from collections.abc import Iterator
+from contextlib import closing
 from pathlib import Path
 
 import pytest
@@ -16,6 +17,7 @@ from node.tasks.executor.output_log import (
     STDERR,
     STDOUT,
     LogWriter,
+    segment_name,
     segment_starts,
     whole_frames,
 )
@@ -218,3 +220,15 @@ def test_a_flood_is_not_written_to_disk_beyond_the_limit(at: int, monkeypatch: p
     writer.append(STDOUT, bytes(5 * SMALL))
     writer.close()
     assert 0 < sum(written) <= SMALL
+
+
+def test_a_segment_that_is_a_link_to_a_large_file_does_not_fill_the_log(tmp_path: Path, at: int):
+    with (tmp_path / "large").open("wb") as file:
+        file.truncate(BIG)
+    (tmp_path / "log").mkdir()
+    (tmp_path / "log" / segment_name(0)).symlink_to("../large")
+    (tmp_path / "log" / segment_name(10)).touch()
+    with closing(LogWriter(at, SMALL)) as log:
+        for _ in range(4):
+            log.append(STDOUT, bytes(FRAME_BYTES_MAX // 2))
+    assert starts_in(tmp_path / "log")[:2] == [0, 10]

@@ -11,6 +11,7 @@ from pathlib import Path
 
 import pytest
 
+from node.base.system.files import opened_folder
 from node.base.system.late_keys import LATE_MS
 from node.base.system.tty_frames import KEYS_BYTES_MAX, WINDOW_BYTES, TtyFrame, split_frames_untrusted
 from node.tasks.executor.pseudo_terminal import AWAY_MS, PseudoTerminal, read_losses
@@ -151,3 +152,12 @@ def test_frames_are_found_in_any_pieces_and_fit_every_fifo():
     assert len(frame.encode()) <= 512
     assert split_frames_untrusted(frame.encode() + frame.encode()[:30]) == ([frame], frame.encode()[:30])
     assert split_frames_untrusted(frame._replace(cols=0).encode() + frame.encode()) == ([], b"")
+
+
+def test_the_losses_are_not_written_into_a_hard_link(tmp_path: Path):
+    (tmp_path / "key").write_text("mine")
+    os.link(tmp_path / "key", tmp_path / "taken")
+    os.mkfifo(tmp_path / "input")
+    with opened_folder(tmp_path) as at, pytest.raises(FileExistsError):
+        PseudoTerminal(at, (80, 24), len)
+    assert (tmp_path / "key").read_text() == "mine"

@@ -361,3 +361,17 @@ async def test_a_machine_that_takes_no_work_needs_no_yes_for_a_job(tmp_path):
         desk.laptop.fleet.machine("worker", roles=("worker",))
         with refused("untracked"):
             await take_base(desk.context, "job", shop, setup_yes=None)
+
+
+async def test_a_no_of_a_person_who_may_store_no_answer_stops_the_task(tmp_path):
+    shop = make_repository(tmp_path / "shop", IGNORE)
+    write(shop, {"a.sql": DUMP})
+    limited = replace(PERSON, is_limited=True)
+    async with open_desk(tmp_path) as desk:
+        with pytest.raises(Question) as asked:
+            await desk.start(cwd=shop, answers=limited)
+        digest = asked.value.question["digest"]
+        with refused("untracked"):
+            await desk.start(cwd=shop, answers=replace(limited, given={digest: Answer(NO)}))
+        assert desk.tasks.listed() == []
+        assert "a.sql" in sent(desk, await desk.start(cwd=shop, answers=replace(limited, given={digest: Answer(YES)})))

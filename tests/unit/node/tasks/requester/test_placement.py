@@ -9,9 +9,9 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from mesh.base.errors import Refused, Usage
+from mesh.base.errors import PeerFault, Refused, Usage
 from mesh.base.names import NodeId
-from node.base.messages.tasks import Capacity
+from node.base.messages.tasks import ONLY_LOOK, TASK_MESSAGES, Capacity, TaskUnknown
 from node.tasks.requester.placement import (
     LISTED_MAX,
     REQUIREMENTS_MAX,
@@ -19,7 +19,9 @@ from node.tasks.requester.placement import (
     Requirement,
     choose,
     read_requirements,
+    request_capacity,
 )
+from tests.fakes.desk import open_desk
 
 TOLD = st.builds(
     Capacity,
@@ -151,3 +153,13 @@ def test_a_braked_machine_is_chosen_only_if_there_is_no_other():
 def test_a_released_machine_counts_as_a_usual_one():
     assert choose(named([replace(ROOMY, busy=1), RELEASED]), []).why == "m1: 0 of 2 slots taken"
     assert choose(named([replace(RELEASED, busy=1), ROOMY]), []).why.startswith("m1")
+
+
+async def test_another_reply_does_not_count_as_a_capacity(tmp_path):
+    capacity = Capacity("allow", "", slots=2)
+    async with open_desk(tmp_path) as desk:
+        desk.reply(desk.mini, TASK_MESSAGES.encode(capacity))
+        desk.reply(desk.box, TASK_MESSAGES.encode(TaskUnknown(bytes(16), 1)))
+        assert await request_capacity(desk.context, desk.mini.node, ONLY_LOOK) == capacity
+        with pytest.raises(PeerFault, match="does not report its capacity"):
+            await request_capacity(desk.context, desk.box.node, ONLY_LOOK)

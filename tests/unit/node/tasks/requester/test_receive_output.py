@@ -51,3 +51,12 @@ async def test_after_a_restart_a_download_continues_at_the_last_flushed_position
     last = ResultDownload(at)
     assert last.end == 0, "the mark itself may not have been synced yet"
     last.close()
+
+
+async def test_a_result_is_not_written_into_a_hard_link_that_appears_meanwhile(tmp_path: Path, at: int):
+    download = ResultDownload(at)
+    (tmp_path / "key").write_text("mine")
+    os.link(tmp_path / "key", tmp_path / "result")
+    with pytest.raises(FileExistsError):
+        await download.take_untrusted(ResultChunk(0, b"abc"))
+    assert (tmp_path / "key").read_text() == "mine"

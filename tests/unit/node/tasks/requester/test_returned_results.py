@@ -12,7 +12,7 @@ from mesh.base.errors import PeerFault
 from mesh.base.ports import Incoming
 from node.base.git.bare import make_bare
 from node.base.messages.output import OUTPUT_MESSAGES, FilesEnd
-from node.base.messages.tasks import KIND_INPUT, STATES, TASK_MESSAGES, TaskReport
+from node.base.messages.tasks import KIND_INPUT, STATES, TASK_MESSAGES, TaskReport, TaskUnknown
 from node.base.messages.transfer import ResultChunk
 from node.base.peers.channels import receive_message
 from node.base.peers.purposes import PURPOSE_FOLLOW
@@ -139,3 +139,17 @@ async def test_a_worker_is_not_told_that_its_result_is_taken_while_artifacts_are
         await tracker._track(task.key)
         assert desk.stored(task).state == "done"
         assert await receive_message(followed[0]) is None
+
+
+def test_a_header_that_is_cut_off_does_not_count_as_no_changes():
+    assert read_result_head_untrusted(b"hivemesh-result 1\n\n", id_chars=40).tip == ""
+    with pytest.raises(BadResult, match="no header"):
+        read_result_head_untrusted(b"hivemesh-result 1\n", id_chars=40)
+
+
+async def test_the_shared_channel_takes_only_reports_and_news_of_output(tmp_path):
+    async with open_desk(tmp_path) as desk:
+        task = await desk.add("running")
+        with pytest.raises(PeerFault, match="unexpected message: TaskUnknown"):
+            await desk.tasks.tracker._shared._take(_Shared(desk.mini.node), TaskUnknown(task.key.task, 1))
+        assert desk.stored(task) == task

@@ -11,10 +11,11 @@ from typing import Any
 import pytest
 import trio
 
+from mesh.base.codec import encode
 from mesh.base.errors import PeerFault
 from mesh.base.ports import Incoming
 from node.base.messages.agents import AgentSpec
-from node.base.messages.steps import StepFileChunk, StepSpec
+from node.base.messages.steps import HomeFile, StepFileChunk, StepFiles, StepSpec
 from node.base.messages.tasks import STATES, TASK_MESSAGES, Directions, Hop
 from node.base.peers.purposes import PURPOSE_DIRECTIONS
 from node.hooks.task_socket import CHECK_REPORTS
@@ -132,3 +133,14 @@ async def test_reports_are_checked_only_a_few_times(tmp_path, monkeypatch):
         (desk.folder(task) / "home" / step_socket.GATE / "run").mkdir(parents=True)
         await step_socket.run_step_socket(desk.context, task, lambda step, files: "no", None)
     assert objections == [*["no"] * step_socket.CHECKS_MAX, ""]
+
+
+async def test_the_files_of_a_step_are_not_written_into_a_hard_link(tmp_path):
+    async with open_desk(tmp_path) as desk:
+        folder = desk.folder(task := await desk.add(side=WORKED))
+        write(folder, {"key": "mine", "home/other": ""})
+        os.link(folder / "key", folder / "home/plan")
+        await step_files.store(desk.context, task, step_files.FILES, encode(StepFiles((HomeFile("plan", b"sent"),))))
+        with pytest.raises(FileExistsError):
+            step_files.unpack(desk.context, task)
+        assert (folder / "key").read_text() == "mine"

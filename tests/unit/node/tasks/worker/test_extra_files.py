@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import os
 from collections.abc import Mapping
 from dataclasses import replace
 from pathlib import Path
@@ -12,8 +13,9 @@ import pytest
 from mesh.base.errors import Refused
 from node.base.messages.extra_files import BESIDE, ExtraFiles
 from node.base.messages.workspace import WorkspaceSpec
+from node.base.system.files import opened_folder
 from node.tasks.state.task import Task
-from node.tasks.worker.extra_files import place_extra_files
+from node.tasks.worker.extra_files import _set_time, place_extra_files
 from node.tasks.worker.siblings import EXTRA, check_siblings, spread_siblings
 from tests.fakes.trees import write
 from tests.fakes.worker import Worker, files_in, write_commit
@@ -91,3 +93,12 @@ def test_a_sibling_replaces_no_part_of_the_tasks_folder_and_is_no_link(worker: W
     (beside / "lib").symlink_to(worker.top)
     with pytest.raises(Refused, match="cannot lie beside"):
         spread_siblings(worker.context, task)
+
+
+def test_a_sent_link_gets_its_time_and_its_target_does_not(tmp_path: Path):
+    write(tmp_path, {"key": ""})
+    (tmp_path / "link").symlink_to("key")
+    before_ns = (tmp_path / "key").stat().st_mtime_ns
+    with opened_folder(tmp_path) as at:
+        _set_time(at, "tree/link", {"link": 10**9})
+    assert [os.lstat(tmp_path / name).st_mtime_ns for name in ("link", "key")] == [10**9, before_ns]

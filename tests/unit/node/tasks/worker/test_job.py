@@ -19,13 +19,14 @@ from node.tasks.agent.given_login import LOGIN_FORMS
 from node.tasks.agent.setup import AgentSetup
 from node.tasks.executor.job import EGRESS_PORT, JobSpec
 from node.tasks.launcher.bwrap import Sandbox
+from node.tasks.launcher.mounts import Bind
 from node.tasks.state.task import Task
 from node.tasks.worker import access
 from node.tasks.worker.job import build_job_spec, start_folder
 from node.tasks.worker.sandbox_hints import could_run_as_me, hidden_note
 from node.tasks.worker.setup_cache import SetupState
 from tests.fakes.trees import write
-from tests.fakes.worker import Worker
+from tests.fakes.worker import SEATBELT, Worker
 
 SCRIPT = SetupState(None, False)
 CLAUDE = AgentSpec("claude", "fix it")
@@ -197,3 +198,19 @@ async def test_no_hint_tells_a_stranger_which_files_the_worker_has(worker: Worke
     assert "exists but is hidden" in await hidden_note(worker.context, own, [program])
     assert await hidden_note(worker.context, other, [program]) == ""
     assert [could_run_as_me(worker.context, task) for task in (own, other)] == [True, False]
+
+
+async def test_a_task_that_asks_for_a_gpu_does_not_run_without_it(worker: Worker, monkeypatch: pytest.MonkeyPatch):
+    task, device = worker.task(access=Access(gpu=True)), Bind("/dev/nvidia0")
+    worker.use_sandbox()
+    monkeypatch.setattr(access, "listening_ports", lambda own=False: frozenset())
+    monkeypatch.setattr(access, "has_gpu", lambda: False)
+    monkeypatch.setattr(access, "gpu_binds", tuple)
+    with pytest.raises(Refused, match="has no GPU"):
+        await access.grant_access(worker.context, task)
+    monkeypatch.setattr(access, "gpu_binds", lambda: (device,))
+    assert (await access.grant_access(worker.context, task)).binds == (device,)
+    worker.use_sandbox(SEATBELT)
+    worker.set(sandbox="require")
+    with pytest.raises(Refused, match="cannot show the GPU"):
+        await access.grant_access(worker.context, task)

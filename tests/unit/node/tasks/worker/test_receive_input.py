@@ -2,13 +2,15 @@
 
 from __future__ import annotations
 
+import os
 from pathlib import Path
 
 import pytest
 
 from mesh.base.errors import PeerFault
 from mesh.base.ports import Incoming
-from node.base.messages.tasks import KIND_INPUT, TASK_MESSAGES, Input, InputChunk
+from node.base.messages.tasks import KIND_INPUT, KIND_TTY, TASK_MESSAGES, Input, InputChunk
+from node.base.messages.transfer import ResultChunk
 from node.tasks.cluster.spool import SPOOL
 from node.tasks.state.task import WORKED, Task
 from node.tasks.worker.receive_input import InputReceiver
@@ -44,3 +46,20 @@ async def test_input_that_is_sent_again_is_stored_once_and_none_after_a_gap_or_t
         await send(desk, desk.mini, task, InputChunk(7, b""))
         await send(desk, desk.mini, task, InputChunk(7, b"after the end"))
         assert stored(spool) == b"one two"
+
+
+@pytest.mark.parametrize(
+    "spec",
+    [{"kind": KIND_INPUT}, {"kind": KIND_INPUT, "cluster": "hpc"}, {"kind": KIND_TTY}],
+    ids=["pipe", "cluster", "terminal"],
+)
+async def test_another_message_does_not_pass_for_input(tmp_path, spec):
+    async with open_desk(tmp_path) as desk:
+        task = await desk.add("running", side=WORKED, requester=desk.mini, spec=spec)
+        folder = desk.folder(task)
+        (folder / SPOOL).mkdir()
+        (folder / "taken").write_bytes(bytes(64))
+        os.mkfifo(folder / "input")
+        with pytest.RaisesGroup(pytest.RaisesExc(PeerFault, match="something else"), flatten_subgroups=True):
+            await send(desk, desk.mini, task, ResultChunk(0, b"no input"))
+        assert stored(folder / SPOOL) == b""

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from dataclasses import replace
 from typing import Any
 
 import pytest
@@ -12,6 +13,7 @@ from node.base.messages.tasks import ONLY_LOOK, Lend, Values
 from node.base.messages.transfer import PackChunk, PackEnd, TreeRef
 from node.tasks.worker import receive_env, receive_pack
 from node.tasks.worker.capacity import CapacityServer
+from node.tasks.worker.receive_pack import PartialPacks, receive_tree
 from node.tasks.worker.tree_refs import create_tree_refs
 from tests.fakes.machines import Machine
 from tests.fakes.worker import Script, Worker, files_in
@@ -93,3 +95,41 @@ def test_a_sent_ref_is_a_tag_or_a_remote_branch_and_no_other_file(tmp_path):
     names = ["refs/tags/v1", "refs/heads/main", "config", "refs/tags/../../../outside"]
     create_tree_refs(repo, PackEnd(refs=tuple(TreeRef(name, bytes(20)) for name in names)), "0" * 40)
     assert [name for name, text in files_in(tmp_path).items() if text.startswith("000")] == ["repo/refs/tags/v1"]
+
+
+@pytest.mark.parametrize(
+    ("names", "message", "why"),
+    [
+        (("TOKEN", "TOKEN"), Values((b"a", b"b")), "named twice"),
+        (("TOKEN",), Values((b"a", b"b")), "number of values"),
+        (("TOKEN",), PackEnd(), "number of values"),
+    ],
+)
+async def test_each_variable_comes_once_and_with_one_value(
+    worker: Worker, names: tuple[str, ...], message: object, why: str
+):
+    worker.set(env=("TOKEN",))
+    channel = Script(worker.laptop, Lend(b"t" * 16, 1, names), message)
+    with pytest.raises(PeerFault, match=why):
+        await receive_env.receive_env(worker.context, channel.opened())
+    assert worker.context.env_values.size_bytes == 0
+
+
+@pytest.mark.parametrize(
+    ("chunk", "why"),
+    [(PackChunk(b"edit", is_edit=True), "too many edits"), (PackChunk(b"rest", resumes=True), "not stored here")],
+)
+async def test_a_transfer_has_few_edits_and_resumes_only_what_was_kept(
+    worker: Worker, monkeypatch: pytest.MonkeyPatch, chunk: PackChunk, why: str
+):
+    monkeypatch.setattr(receive_pack, "EDITS_MAX", 0)
+    with pytest.raises(PeerFault, match=why):
+        await anext(receive_pack._PackStream(worker.context, Script(worker.laptop, chunk), worker.top, None))
+
+
+async def test_a_machine_that_has_left_the_mesh_is_not_asked_for_its_tree(worker: Worker):
+    task, channel = worker.task(files={"a": ""}), Script(worker.tablet)
+    gone = replace(task, key=replace(task.key, requester=bytes(16)))
+    with pytest.raises(Refused, match="no longer a member"):
+        await receive_tree(worker.context, channel, gone, PartialPacks())
+    assert channel.heard == []

@@ -9,19 +9,20 @@ import pytest
 
 from mesh.base.codec import encode
 from mesh.base.crypto import Context
-from mesh.base.errors import PeerFault
+from mesh.base.errors import PeerFault, Refused
 from mesh.base.names import TaskId
 from node.base.messages.agent_config import AgentConfig, ConfigFile, ConfigOffer
 from node.base.messages.agents import AgentSpec
 from node.base.messages.auto_setup import AutoSetup, Install
 from node.base.messages.extra_files import ExtraFiles
-from node.base.messages.steps import StepFileChunk
+from node.base.messages.steps import StepFileChunk, StepSpec
 from node.base.messages.tasks import (
     KIND_AGENT,
     KIND_RUN,
     STATES,
     Cancel,
     Follow,
+    FollowStates,
     Offer,
     OfferBody,
     TaskSpec,
@@ -29,7 +30,7 @@ from node.base.messages.tasks import (
     Withdraw,
 )
 from node.base.messages.transfer import ResultChunk, ResultTaken
-from node.base.peers.purposes import PURPOSE_CANCEL, PURPOSE_FOLLOW, PURPOSE_OFFER
+from node.base.peers.purposes import PURPOSE_CANCEL, PURPOSE_FOLLOW, PURPOSE_OFFER, PURPOSE_STATES
 from node.tasks.state.task import WORKED, Key, Task
 from node.tasks.worker import capacity, server
 from node.tasks.worker.left_work import FETCHED
@@ -76,6 +77,8 @@ async def test_an_offer_that_is_forged_misdirected_or_leads_out_of_its_tree_is_n
         replace(TRUE, tree="../" * 14),
         replace(WITH_TREE, git_state="--" + "a" * 38),
         replace(WITH_TREE, folder=b"src/../.."),
+        replace(WITH_TREE, artifacts=("out\0--all",)),
+        replace(WITH_TREE, git_state="b" * 40, step=StepSpec("job")),
         replace(WITH_TREE, extra_files=outside),
         replace(WITH_TREE, auto_setup=AutoSetup((Install("npm", "../other", "npm ci"),))),
         replace(WITH_TREE, auto_setup=AutoSetup((Install("npm", "", "npm ci\rharmless"),))),
@@ -247,3 +250,26 @@ async def test_one_requester_cannot_fill_the_worker(worker: Worker, monkeypatch:
     worker.mini.free_bytes = 1
     assert capacity.reached_limit(worker.context, worker.laptop.node, None)[0] == "disk_full"
     assert is_empty(worker)
+
+
+async def test_an_offer_from_outside_the_mesh_is_not_taken(worker: Worker):
+    channel = Script(worker.laptop, signed(worker))
+    channel.peer = bytes(16)
+    with pytest.raises(PeerFault, match="not a member"):
+        await worker.server.serve(channel.opened(PURPOSE_OFFER.number))
+    assert is_empty(worker)
+
+
+async def test_nothing_is_received_for_a_cluster_that_was_just_removed(worker: Worker):
+    channel = Script(worker.laptop, *CONFIG)
+    with pytest.raises(Refused, match="cluster was removed"):
+        await worker.server._receive_tree(channel, worker.task(cluster="hpc", agent_config=ConfigOffer()))
+    assert channel.heard == []
+
+
+async def test_one_channel_follows_a_limited_number_of_tasks(worker: Worker, monkeypatch: pytest.MonkeyPatch):
+    monkeypatch.setattr(server, "FOLLOWED_MAX", 1)
+    follows = [Follow((await worker.record(worker.task(state="accepted"))).key.task, 1, 0) for _ in range(2)]
+    await ask(worker, PURPOSE_STATES, FollowStates(), follows[0])
+    with pytest.RaisesGroup(pytest.RaisesExc(PeerFault, match="follows too many")):
+        await ask(worker, PURPOSE_STATES, FollowStates(), *follows)

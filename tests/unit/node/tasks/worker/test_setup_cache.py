@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import os
 from dataclasses import replace
 from pathlib import Path
 from typing import Any
@@ -14,6 +15,7 @@ from node.base.messages.steps import StepSpec
 from node.base.messages.tasks import SETUP_PATH
 from node.base.projects.identity import identity_of_roots
 from node.base.system.files import opened_folder
+from node.tasks.environment.local_packages import ChangedTree
 from node.tasks.state.task import Task
 from node.tasks.worker import setup_cache
 from node.tasks.worker.setup_cache import SetupState, carry_files, prepare_tree, restore_copy, restore_setup
@@ -94,3 +96,30 @@ def test_carried_secrets_reach_no_namesake_and_replace_no_file(worker: Worker):
         with opened_folder(worker.top / name) as tree:
             carry_files(settings, "shop", identity, tree)
         assert files_in(worker.top / name).get(".env") == wanted
+
+
+async def test_a_setup_script_beyond_its_size_is_refused_for_that(worker: Worker, monkeypatch: pytest.MonkeyPatch):
+    monkeypatch.setattr(setup_cache, "SETUP_BYTES_MAX", len(SCRIPT) - 1)
+    with pytest.raises(Refused, match="is larger than"):
+        await restore_setup(worker.context, with_script(worker))
+
+
+async def test_a_tree_with_too_many_included_manifests_is_refused(worker: Worker, monkeypatch: pytest.MonkeyPatch):
+    monkeypatch.setattr(setup_cache, "INPUTS_MAX", 2)
+    few, many = with_script(worker), with_script(worker)
+    write(worker.folder(few), {"tree/requirements.txt": "-r a\n"})
+    write(worker.folder(many), {"tree/requirements.txt": "-r a\n-r b\n"})
+    assert (await restore_setup(worker.context, few)).entry
+    with pytest.raises(Refused, match="more than 2 manifests"):
+        await restore_setup(worker.context, many)
+
+
+def test_a_changed_link_does_not_make_its_target_newer(tmp_path: Path):
+    write(tmp_path, {"tree/a.rs": "", "key": ""})
+    (tmp_path / "tree/link").symlink_to("../key")
+    files, changed = [tmp_path / "tree/a.rs", tmp_path / "key"], ["a.rs", "link"]
+    for file in files:
+        os.utime(file, (1, 1))
+    with opened_folder(tmp_path / "tree") as at:
+        setup_cache._date_changed_files(ChangedTree(at, (), changed, ["link"], changed, (), was_written=False))
+    assert [file.stat().st_mtime > 1 for file in files] == [True, False]

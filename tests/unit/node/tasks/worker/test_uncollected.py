@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import os
 import subprocess
 from pathlib import Path
 
@@ -68,3 +69,25 @@ def test_a_kept_repository_gets_the_objects_of_its_mirror_and_of_no_other_folder
     folder.mkdir()
     make_bare(folder / "repo", sha256=False, alternates=[mirror / "objects", other / "objects"])
     assert detach_repository(folder, mirror.parents[1]) == ["repo/objects/aa/sent"]
+
+
+def test_a_kept_repository_is_not_written_into_a_hard_link_that_is_back_after_its_deletion(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+):
+    write(tmp_path, {"key": "mine", "task/repo/HEAD": "ref: refs/heads/main", "task/tree/a": ""})
+    (tmp_path / "task/tree/.git").hardlink_to(tmp_path / "key")
+    with monkeypatch.context() as patch:
+        patch.setattr(os, "unlink", lambda name, dir_fd: None)
+        with pytest.raises(FileExistsError):
+            detach_repository(tmp_path / "task", tmp_path / "repos")
+    assert (tmp_path / "key").read_text() == "mine"
+
+
+async def test_a_link_among_the_tasks_does_not_lead_the_sweep_into_another_folder(worker: Worker):
+    folder = worker.folder(await worker.record(worker.task(state="done")))
+    write(folder, WORK | {MARK: ""})
+    folder.symlink_to(outside := folder.rename(worker.top / "outside"))
+    before = files_in(outside)
+    worker.ahead_ms = (UNFETCHED_D_MAX + 1) * DAY_MS
+    await sweep_uncollected(worker.context)
+    assert (files_in(outside), worker.saved()) == (before, {})

@@ -5,9 +5,22 @@ from __future__ import annotations
 import os
 from dataclasses import replace
 
+import pytest
+
+from mesh.base.errors import PeerFault
 from node.base.messages.agents import AgentSpec
-from node.base.messages.output import OUTPUT_MESSAGES, FileStart, WantFiles
+from node.base.messages.output import (
+    OUTPUT_MESSAGES,
+    DeletedOutput,
+    FileStart,
+    HavePieces,
+    LeftOutput,
+    LeftPath,
+    LeftPaths,
+    WantFiles,
+)
 from node.tasks.state.task import Task
+from node.tasks.worker.workspace import send_files
 from node.tasks.worker.workspace.discard import place_of
 from node.tasks.worker.workspace.send_files import FileSender
 from node.tasks.worker.workspace.stable_folder import WORKSPACE_NAME
@@ -61,3 +74,27 @@ async def test_only_the_owners_requester_gets_files_and_of_a_running_task_only_a
         write(worker.folder(task), {"tree/log": "x"})
         assert (await fetch(worker, task, worker.laptop))[0] == wanted
         assert (await fetch(worker, task, worker.tablet))[0] == []
+
+
+async def test_no_file_is_sent_if_too_many_match(worker: Worker, monkeypatch: pytest.MonkeyPatch):
+    monkeypatch.setattr(send_files, "FILES_MAX", 1)
+    task = await with_workspace(worker, worker.task(state="done"), {"a.bin": "x", "b.bin": "x"})
+    assert await fetch(worker, task, worker.laptop) == ([], "more than 1 files match; name fewer")
+
+
+async def test_a_later_tasks_file_is_not_sent_in_place_of_a_deleted_one(worker: Worker):
+    task = await with_workspace(worker, worker.task(state="done"), {"model.bin": "x"})
+    for deleted, wanted in ((b"other.bin", [b"model.bin"]), (b"model.bin", [])):
+        gone = DeletedOutput(1, "budget", LeftPaths((LeftPath(deleted, 1, 1),)))
+        await worker.record(task, left=LeftOutput(LeftPaths(), LeftPaths(), (), deleted=gone))
+        names, refusal = await fetch(worker, task, worker.laptop)
+        assert (names, "is a later task's" in refusal) == (wanted, not wanted)
+
+
+async def test_a_requester_names_a_limited_number_of_known_pieces(worker: Worker, monkeypatch: pytest.MonkeyPatch):
+    monkeypatch.setattr(send_files, "LARGE_FILE_BYTES", 1)
+    monkeypatch.setattr(send_files, "PIECES_MAX", 1)
+    task, one = await with_workspace(worker, worker.task(state="done"), {"model.bin": "x"}), HavePieces((bytes(16),))
+    assert await fetch(worker, task, worker.laptop, one, HavePieces()) == ([b"model.bin"], "")
+    with pytest.raises(PeerFault, match="too many pieces"):
+        await fetch(worker, task, worker.laptop, one, one, HavePieces())
