@@ -306,6 +306,21 @@ def test_a_float_whose_last_byte_looks_like_a_truth_value_is_still_a_float(head:
         load_untrusted(bytes.fromhex(head), bytes_max=100)
 
 
+@pytest.mark.parametrize(
+    ("data", "cause"),
+    [
+        (b"\x5f\x41a\xff", "indefinite or reserved length"),
+        (b"\x19\x01", "truncated$"),
+        (b"\x42a", "truncated$"),
+        (b"\xa0", "a CBOR tag or a map"),
+        (b"\xc1\x00", "a CBOR tag or a map"),
+    ],
+)
+def test_cut_data_and_items_outside_the_subset_are_refused_with_their_cause(data: bytes, cause: str):
+    with pytest.raises(Malformed, match=cause):
+        load_untrusted(data, bytes_max=100)
+
+
 def test_eight_levels_are_read_and_nine_are_not():
     assert load_untrusted(b"\x81" * 7 + b"\x80", bytes_max=100) == [[[[[[[[]]]]]]]]
     with pytest.raises(Malformed, match="deep"):
@@ -397,7 +412,7 @@ class Bounded:
     items: Annotated[tuple[bool, ...], Count(1)]
 
 
-@pytest.mark.parametrize(("place", "value"), [(0, 2), (1, b"ab"), (2, "ab"), (3, [True, True])])
+@pytest.mark.parametrize(("place", "value"), [(0, 2), (0, True), (1, b"ab"), (2, "ab"), (2, b"a"), (3, [True, True])])
 def test_a_field_just_beyond_its_bound_is_refused(place: int, value: object):
     fields: list[object] = [1, b"a", "a", [True]]
     assert decode_untrusted(Bounded, cbor2.dumps(fields), bytes_max=99) == Bounded(1, b"a", "a", (True,))

@@ -259,6 +259,16 @@ def test_a_stream_detects_every_manipulation(attack: str):
     assert not opener.finished
 
 
+def test_less_than_the_overhead_is_refused_as_too_short():
+    empty, (sealer, opener) = seal(bytes(32), b"", entropy=os.urandom), stream()
+    frame = sealer.push(b"")
+    with pytest.raises(BadSeal, match="too short"):
+        unseal(bytes(32), empty[:-1])
+    with pytest.raises(BadSeal, match="too short"):
+        opener.pull(frame[:-1])
+    assert unseal(bytes(32), empty) == opener.pull(frame) == b""
+
+
 def test_the_final_frame_is_marked_and_none_may_follow_it():
     sealer, opener = stream()
     opener.pull(sealer.push(b"one"))

@@ -187,3 +187,20 @@ def test_a_read_that_would_end_by_itself_is_refused_after_its_time_too(tmp_path:
     write_whole(path, "CREATE TABLE t(a)", lambda c: c.executemany("INSERT INTO t VALUES(?)", zip(range(50))))
     with closing(WholeFile(path)) as file, pytest.raises(ReadTooLong):
         file.read(lambda c: c.execute("SELECT sum(x.a * y.a) FROM t x, t y, t z").get, time_ms_max=0)
+
+
+def test_a_link_that_appears_at_the_temporary_name_is_not_written_through(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+):
+    (target := tmp_path / "target").touch()
+    unlink = Path.unlink
+
+    def unlink_and_plant(path: Path, missing_ok: bool = False) -> None:
+        unlink(path, missing_ok)
+        path.symlink_to(target)
+
+    with monkeypatch.context() as patch:
+        patch.setattr(Path, "unlink", unlink_and_plant)
+        with pytest.raises(OurFault, match="cannot be written"):
+            write_whole(tmp_path / "index.db", WHOLE, lines("a"))
+    assert target.read_bytes() == b""

@@ -17,7 +17,7 @@ from mesh.base.errors import MeshError, PeerFault, Refused, Unreachable
 from mesh.join import pair_session as room
 from mesh.join.pair_session import TRIES_MAX, TRIES_S, PairSessions
 from mesh.join.pipe import next_message
-from mesh.join.sas import KeyAgreement
+from mesh.join.sas import KeyAgreement, SasResponder
 from mesh.replica import store
 from tests.unit.mesh.join.test_sas import FRESH, NAMES, STUDIO
 
@@ -321,3 +321,35 @@ async def test_the_failure_that_locks_pairing_says_so(two: Two):
     meeting.run = watched  # type: ignore[method-assign]
     await two.pair((wrong, other_screen))
     assert hints[0].startswith("pairing is locked for up to 10 minutes; then run")
+
+
+async def test_of_two_crossing_connections_the_one_with_precedence_stays(two: Two):
+    meeting, (here, there) = two.studio.meeting, line()
+    with meeting.waiting(NAMES[::-1]), trio.fail_after(5):
+        async with trio.open_nursery() as nursery:
+            nursery.start_soon(meeting.start, here, STUDIO, NAMES)
+            await there.receive()
+            with pytest.raises(Refused, match="own connection"):
+                await meeting.serve(
+                    b"HP1\x01" + NAMES[1] + NAMES[0] + bytes(32), line()[1], nursery.cancel_scope.cancel
+                )
+            nursery.cancel_scope.cancel()
+        assert meeting.waits
+
+
+async def test_a_run_that_began_under_a_wrong_clock_reveals_no_key_past_the_limit(two: Two):
+    for _ in range(TRIES_MAX):
+        await two.pair((wrong, other_screen))
+    here, there = line(cut=1)
+    two.studio.wall_s += TRIES_S
+
+    async def answer() -> None:
+        await there.send(SasResponder(FRESH, await there.receive(), entropy=os.urandom).reply)
+
+    async with trio.open_nursery() as nursery:
+        nursery.start_soon(answer)
+        with two.studio.meeting.run():
+            two.studio.wall_s -= TRIES_S
+            with pytest.raises(Refused, match="3 pairings failed"):
+                await two.studio.meeting.start(here, STUDIO, NAMES)
+    assert here.sent == 1

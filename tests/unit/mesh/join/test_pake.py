@@ -9,7 +9,7 @@ import pytest
 from mesh.base.errors import PeerFault
 from mesh.join.pake import ELEMENT_BYTES, CodeIssuer, CodeJoiner, is_code_hello, slot_of_untrusted
 from mesh.join.short_code import code_of, slot_payload
-from mesh.records.invite import BadInvite
+from mesh.records.invite import LINK_CHARS_MAX, BadInvite
 
 RIGHT, WRONG = (code_of(slot_payload(9, secret), long=False) for secret in (1, 2))
 IDENTITY = b"\x01" + bytes(31)
@@ -93,3 +93,18 @@ def test_anything_in_place_of_the_proof_or_the_link_is_no_proof_and_no_link():
     for sealed in (b"", bytes(16), bytes(100), os.urandom(5000), issuer.link("hmi_abc")[:-1]):
         with pytest.raises(BadInvite):
             joiner.link_untrusted(sealed)
+
+
+def test_a_valid_element_in_another_first_message_is_refused():
+    hello = CodeJoiner(RIGHT, entropy=os.urandom).hello
+    for other in (b"HP1" + hello[3:], hello[:5] + b"more" + hello[5:]):
+        with pytest.raises(PeerFault, match="not a request"):
+            slot_of_untrusted(other)
+
+
+def test_an_overlong_link_is_refused_although_its_seal_holds():
+    joiner = CodeJoiner(RIGHT, entropy=os.urandom)
+    issuer = CodeIssuer(RIGHT.password, joiner.hello, entropy=os.urandom)
+    assert issuer.is_proved(joiner.proof_untrusted(issuer.reply))
+    with pytest.raises(BadInvite):
+        joiner.link_untrusted(issuer.link("a" * 2 * LINK_CHARS_MAX))

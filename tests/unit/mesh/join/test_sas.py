@@ -20,7 +20,7 @@ from mesh.join.sas import (
     is_issuer,
     is_pair_hello,
 )
-from mesh.records.invite import InviteBody, write_link
+from mesh.records.invite import LINK_CHARS_MAX, InviteBody, write_link
 from mesh.records.kinds import Role
 from tests.fakes.meshes import NOW_S, Mesh
 
@@ -224,3 +224,18 @@ def test_a_key_that_was_chosen_after_the_commitment_is_refused():
     chosen.hello = committed.hello
     with pytest.raises(PeerFault, match="committed"):
         answerer.agreement_untrusted(chosen.opening_untrusted(answerer.reply))
+
+
+def test_a_machine_s_own_key_sent_back_is_refused():
+    def entropy(size: int) -> bytes:
+        return bytes([7]) * size
+
+    starter = SasInitiator(STUDIO, NAMES, entropy=entropy)
+    with pytest.raises(PeerFault, match="not a key"):
+        starter.opening_untrusted(SasResponder(FRESH, starter.hello, entropy=entropy).reply)
+
+
+def test_an_overlong_message_is_refused_although_it_holds_the_invite():
+    here, there = meet()
+    with pytest.raises(PeerFault, match="too large"):
+        there.link_untrusted(here.seal_link(link() + " " * 2 * LINK_CHARS_MAX))

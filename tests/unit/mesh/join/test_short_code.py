@@ -11,6 +11,7 @@ from hypothesis import strategies as st
 from mesh.join.short_code import (
     ADDRESS_SLOT,
     SLOTS,
+    TEXT_CHARS_MAX,
     Code,
     address_payload,
     code_of,
@@ -108,6 +109,14 @@ def test_anything_else_is_refused_with_one_line(text: str):
         read_code_untrusted(text)
     assert "\n" not in caught.value.message
     assert len(caught.value.message) < 100
+    assert caught.value.reason == "not_an_invite"
+
+
+def test_a_code_in_an_overlong_text_is_refused():
+    code = write_code(slot_payload(5, 77), long=False)
+    assert read_code_untrusted(code.ljust(TEXT_CHARS_MAX)).slot == 5
+    with pytest.raises(BadInvite, match="neither an invite link nor a code"):
+        read_code_untrusted(code.ljust(TEXT_CHARS_MAX + 1))
 
 
 def test_a_misspelt_word_is_reported_with_its_position_and_a_suggestion():

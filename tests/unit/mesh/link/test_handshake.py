@@ -543,3 +543,17 @@ def test_only_a_member_of_the_mesh_that_was_left_gets_the_leaving_record():
         TWO.initiator().left_untrusted(notice)
     with pytest.raises(NotForUs):
         leaving_notice_untrusted(TWO.initiator(gate=bytes(31) + b"x").hello, (GATE,), record.wire, NOW)
+
+
+def test_a_first_message_of_another_protocol_is_not_answered_even_with_a_valid_mac():
+    head = b"XYZ" + TWO.initiator().hello[3:41]
+    for hello in (b"", head + digest(head, size=16, key=GATE, person=b"hivemesh-hello")):
+        with pytest.raises(NotForUs, match="not a hello of this mesh"):
+            TWO.responder().accept_untrusted(hello)
+
+
+def test_an_overlong_third_message_or_refusal_is_not_decrypted():
+    with pytest.raises(PeerFault, match="too large"):
+        TWO.link(change=lambda step, data: bytes(PROOF_BYTES_MAX + 17) if step == 3 else data)
+    with pytest.raises(PeerFault, match="neither a payload nor a refusal"):
+        TWO.link()[0].refused_untrusted(bytes(handshake.REFUSAL_BYTES_MAX + 1))

@@ -28,6 +28,7 @@ from mesh.link.frames import (
     Pong,
     credit_frame,
     data_header,
+    empty_frame,
     end_frame,
     open_frame,
     small_frame,
@@ -450,3 +451,24 @@ def test_channels_that_open_and_close_in_any_order_free_their_places(data: st.Da
         for purpose in range(CHANNELS_EACH_MAX // 2):
             side.open_channel(purpose, b"")
     settle(a, b)
+
+
+def test_no_channel_is_opened_once_the_numbers_are_used_up(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr("mesh.link.mux.FLOW_MAX", 3)
+    a, b = pair()
+    assert a.open_channel(1, b"last") == 3
+    with pytest.raises(Refused, match="all its channel numbers"):
+        a.open_channel(1, b"one more")
+    assert [event.channel for event in move(a, b)] == [3]
+
+
+@pytest.mark.parametrize(("number", "is_extended"), [(GOSSIP_STREAM, True), (5, True), (3, False)])
+def test_only_a_channel_that_was_opened_on_an_extended_link_can_be_kept(number: int, is_extended: bool) -> None:
+    a, b = pair()
+    a.open_channel(1, b"")
+    move(a, b)
+    b.is_extended = True
+    b.receive_untrusted(empty_frame(Kind.KEEP, 3))
+    b.is_extended = is_extended
+    with pytest.raises(PeerFault, match="cannot be kept"):
+        b.receive_untrusted(empty_frame(Kind.KEEP, number))

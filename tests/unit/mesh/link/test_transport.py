@@ -186,6 +186,7 @@ async def test_too_much_and_text_are_the_peers_fault() -> None:
                     await server.receive()
     async with pipes() as (client, server):
         await client._wire.send_all(b"\x81\x84\0\0\0\0text")
+        await client.send(b"next")
         with pytest.raises(PeerFault, match="text"):
             await server.receive()
 

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import os
+from dataclasses import replace
 
 import pytest
 from hypothesis import given, settings
@@ -10,12 +11,12 @@ from hypothesis import strategies as st
 
 from mesh.base.clock import Now
 from mesh.base.codec import Malformed, decode_untrusted, encode
-from mesh.base.crypto import SigningKey
+from mesh.base.crypto import SigningKey, exchange_keypair
 from mesh.base.errors import MeshError, PeerFault
 from mesh.base.names import node_id
-from mesh.join.protocol import Issuer, Joiner, JoinGrant
+from mesh.join.protocol import JOIN_MESSAGE_BYTES_MAX, Issuer, Joiner, JoinGrant, JoinKeys
 from mesh.records.certificates import Genesis, mesh_id
-from mesh.records.invite import BadInvite, InviteBody, OpenInvite, read_link_untrusted, write_link
+from mesh.records.invite import LINK_CHARS_MAX, BadInvite, InviteBody, OpenInvite, read_link_untrusted, write_link
 from mesh.records.kinds import CERTIFICATE, Role
 from mesh.records.members import Members
 from mesh.records.record import make
@@ -298,3 +299,27 @@ def test_a_machine_cannot_join_with_the_key_of_another_members_owner():
     request = thief.request_untrusted(issuer.accept_untrusted(thief.hello, now_s=NOW_S))
     with pytest.raises(PeerFault, match="already has machines"):
         issuer.offer_untrusted(request)
+
+
+def test_an_invite_link_in_an_overlong_text_is_refused():
+    link = write_link(FOUNDED.node, FOUNDED.invite())
+    assert read_link_untrusted(link.ljust(8 * LINK_CHARS_MAX)).mesh == FOUNDED.mesh
+    with pytest.raises(BadInvite, match="too long"):
+        read_link_untrusted(link.ljust(8 * LINK_CHARS_MAX + 1))
+
+
+def test_unused_bits_of_the_last_character_are_a_typo():
+    links = (write_link(FOUNDED.node, replace(FOUNDED.invite(), owner_name=name)) for name in ("a", "ab"))
+    link = next(one for one in links if len(one) % 4)
+    with pytest.raises(BadInvite, match="was changed"):
+        read_link_untrusted(link[:-1] + chr(ord(link[-1]) + 1))
+
+
+def test_a_message_of_a_join_with_a_wrong_size_is_refused_for_that():
+    joiner = Joiner(FOUNDED.invite(), SigningKey(bytes(32)), None, "x", entropy=os.urandom)
+    public, secret = exchange_keypair(os.urandom)
+    with pytest.raises(PeerFault, match="wrong length"):
+        joiner.request_untrusted(public + b"\0")
+    sender, receiver = (JoinKeys(b"", secret, public) for _ in range(2))
+    with pytest.raises(PeerFault, match="too large"):
+        receiver.unseal_untrusted("offer", sender.seal("offer", bytes(JOIN_MESSAGE_BYTES_MAX)))

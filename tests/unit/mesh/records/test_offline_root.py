@@ -52,6 +52,9 @@ def test_a_file_carries_root_records_to_any_machine_of_the_mesh():
     other = Mesh("another")
     with pytest.raises(Usage, match="another mesh"):
         read_file_untrusted(text, other.mesh, MEMBERS.root)
+    for changed in (text.replace("root 1", "root 2", 1), text + " " * FILE_BYTES_MAX):
+        with pytest.raises(Usage, match="not a file signed"):
+            read_file_untrusted(changed, MESH.mesh, MEMBERS.root)
     forged = write_file(MESH.mesh, [MESH.sign(MESH.founder, EXPULSION, MINI.node, record.body)])
     with pytest.raises(Usage, match="root key did not sign"):
         read_file_untrusted(forged, MESH.mesh, MEMBERS.root)

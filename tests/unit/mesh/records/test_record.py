@@ -13,7 +13,7 @@ from hypothesis import strategies as st
 
 from mesh.base.clock import FUTURE_MS_MAX, VERSION_MAX
 from mesh.base.codec import Malformed, encode
-from mesh.base.crypto import Context, content_id
+from mesh.base.crypto import SIGNATURE_BYTES, Context, content_id
 from mesh.base.names import NodeId, node_id
 from mesh.records import kinds
 from mesh.records.certificates import Expulsion
@@ -433,3 +433,9 @@ def test_versions_end_where_the_protocol_ends():
 def test_the_root_is_an_author_like_others():
     record = make(MESH.root, MESH.mesh, kinds.EXPULSION, MINE.node, at(1), encode(Expulsion(MINE.node, ())))
     assert admit(record, mesh=MESH.mesh, author_of=MEMBERS.author, bodies=BODIES, now_ms=NOW.wall_ms) is Verdict.ADMIT
+
+
+@pytest.mark.parametrize(("size", "cause"), [(SIGNATURE_BYTES, "too short"), (RECORD_BYTES_MAX + 1, "too large")])
+def test_a_record_of_an_impossible_size_is_refused_for_that(size: int, cause: str):
+    with pytest.raises(Malformed, match=cause):
+        parse_untrusted(bytes(size))

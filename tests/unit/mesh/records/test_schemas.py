@@ -87,6 +87,9 @@ def test_record_keys_match_the_ids_in_their_bodies():
         BODIES[kinds.CERTIFICATE](bytes(16), LARGEST[kinds.CERTIFICATE][1])
     with pytest.raises(Malformed):
         BODIES[kinds.PRESENCE](b"x", LARGEST[kinds.PRESENCE][1])
+    for kind in (kinds.LEAVING, kinds.ROTATION, kinds.SUCCESSION, kinds.FORGOTTEN):
+        with pytest.raises(Malformed, match="the record key"):
+            BODIES[kind](b"x", LARGEST[kind][1])
 
 
 def test_a_certificate_in_a_certificate_is_bounded():

@@ -427,3 +427,10 @@ def test_the_module_has_no_other_way_to_make_a_key():
         "make_next_key",
         "has_next_key",
     ]
+
+
+def test_a_key_is_not_written_through_a_link(tmp_path: Path):
+    (tmp_path / "node.key").symlink_to(tmp_path / "elsewhere")
+    with pytest.raises(OurFault):
+        write_key(tmp_path / "node.key", OLD.keys["node"])
+    assert not (tmp_path / "elsewhere").exists()

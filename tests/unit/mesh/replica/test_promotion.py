@@ -8,6 +8,7 @@ from pathlib import Path
 import pytest
 import trio
 
+from mesh.base.codec import Malformed
 from mesh.base.crypto import SigningKey
 from mesh.base.db import Database
 from mesh.base.errors import PeerFault
@@ -15,7 +16,7 @@ from mesh.records.kinds import Role
 from mesh.records.sealing import AddressedSealer, FleetSealer
 from mesh.replica import store
 from mesh.replica.keystore import Identity, read_key
-from mesh.replica.promotion import PROMOTION_MESSAGES, OwnerKey, OwnerKeyReceiver
+from mesh.replica.promotion import PROMOTION_MESSAGES, OwnerKey, OwnerKeyReceiver, OwnerKeyStored
 from mesh.replica.replica import Replica
 from tests.fakes.meshes import NOW, Drawn, Machine, Mesh
 
@@ -82,4 +83,12 @@ def test_an_expelled_admin_hands_no_key_over(tmp_path: Path, homes: dict[str, Ho
     homes |= {"stolen": Home(tmp_path / "stolen", mesh, stolen), "mini": Home(tmp_path / "mini", mesh, mini)}
     with pytest.raises(PeerFault):
         homes["mini"].take(PROMOTION_MESSAGES.encode(OwnerKey(homes["stolen"].sealer.seal(mesh.ana.seed))), stolen)
+    assert homes["mini"].identity.owner is None
+
+
+def test_another_message_is_no_request_to_store_a_key(tmp_path: Path, homes: dict[str, Home]) -> None:
+    mesh = Mesh()
+    homes["mini"] = Home(tmp_path, mesh, mesh.machine("mini"))
+    with pytest.raises(Malformed, match="not a request to store"):
+        homes["mini"].take(PROMOTION_MESSAGES.encode(OwnerKeyStored()), mesh.founder)
     assert homes["mini"].identity.owner is None

@@ -338,3 +338,21 @@ async def test_every_start_finishes_a_rotation_only_if_the_database_states_it(tm
                 False,
             )
         assert base32(old) != base32(node_id(new.public))
+
+
+async def test_a_rotation_keeps_a_bounded_number_of_certificates(tmp_path: Path, monkeypatch):
+    async with open_machine(tmp_path / "one", founder()) as one:
+        await one.invited("other")
+        assert len(rotating(one).kept()) == 1
+        monkeypatch.setattr("mesh.replica.rotate_key.KEEP_MAX", 0)
+        with pytest.raises(Refused, match="can keep at most 0"):
+            rotating(one).kept()
+
+
+async def test_a_certificate_signed_with_another_root_key_is_no_approval(tmp_path: Path):
+    async with open_machine(tmp_path / "one", founder()) as one:
+        rotation = rotating(one)
+        new = await rotation.ask()
+        with pytest.raises(Refused, match="its own database refused"):
+            await rotation.let_in(only_one(rotation.asking(one.id), "one", ""), SigningKey(bytes(32)))
+        assert rotation.certificate_of(new) is None
