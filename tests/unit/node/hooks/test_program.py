@@ -236,3 +236,15 @@ def test_of_a_task_s_own_tools_only_those_that_start_nothing_need_no_permission(
     delegate(agent)
     tools = ("mcp__hivemesh__read_inbox", "mcp__hivemesh__run", "mcp__other__read_inbox")
     assert [agent.call("true", tool_name=tool) for tool in tools] == ["allow", "none", "none"]
+
+
+def test_no_decision_is_spooled_through_a_link(agent: Agent):
+    diary = agent.gate.write("mine", "../diary")
+    Path(agent.gate.dir, SPOOL).symlink_to(diary)
+    assert (agent.call("make deploy"), diary.read_text()) == ("deny", "mine")
+
+
+def test_a_link_in_the_place_of_the_lock_of_idle_sessions_creates_no_file(tmp_path: Path):
+    (tmp_path / "idle.lock").symlink_to(tmp_path / "elsewhere")
+    assert not program.lock_session(str(tmp_path), "s1")
+    assert not (tmp_path / "elsewhere").exists()

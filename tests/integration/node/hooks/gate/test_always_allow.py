@@ -61,3 +61,15 @@ def test_the_files_that_a_command_names(gate):
     assert {
         f"{gate.shop}/{name}" for name in ("build.sh", "web/x.py", "web/c", "web/in", "web/a.sql", "web/Makefile")
     } <= set(named)
+
+
+def test_no_line_for_a_command_that_runs_in_another_folder(gate):
+    def rule_in(folder):
+        given = {"cmd": "make test", "workdir": str(folder)}
+        return exact_rule(
+            "allow", agent="codex", project="shop", cwd=str(gate.shop), tool="exec_command", tool_input=given
+        )
+
+    assert 'command="make test"' in rule_in(gate.shop)
+    with pytest.raises(Refused, match="another folder"):
+        rule_in(gate.shop / "src")

@@ -91,3 +91,11 @@ def test_a_path_matches_however_its_accents_are_encoded(gate):
     for typed, stored in (("caf\xe9", "cafe\u0301"), ("cafe\u0301", "caf\xe9")):
         gate.set(f"deny path={typed}/*", f"deny path={typed}.txt")
         assert gate.other_than("deny", [f"cat {stored}/a", f"cat {stored}.txt"]) == []
+
+
+def test_what_lies_behind_a_link_does_not_count_for_the_size_of_a_cleanup(gate):
+    folder = gate.write("", "../.tool/sessions/old").parent
+    os.truncate(film := gate.write("", "../films/long"), 11_000_000)
+    (folder / "film").symlink_to(film)
+    (folder / "films").symlink_to(film.parent)
+    assert gate.verdict(f"{CLEANUP} -delete") == "none"

@@ -20,8 +20,10 @@ from node.base.home.paths import find_home
 from node.hooks import command
 from node.hooks.plugins import content, install
 from node.hooks.plugins.install import Plugin, find_plugins
+from node.hooks.plugins.machines import MACHINES_FOLDER
 from node.hooks.plugins.receipts import installed_agents, installed_since_ms
 from node.hooks.plugins.verify import check_consent, check_files
+from tests.fakes.worker import files_in
 
 TRUST = b'\n[hooks.state]\n\n[hooks.state."hivemesh@hivemesh:hooks/hooks.json:stop:0:0"]\ntrusted_hash = "x"\n'
 CONFIGS = [
@@ -244,3 +246,17 @@ def test_a_receipt_cannot_make_a_removal_delete_a_file_outside_the_plugin(tmp_pa
     installed.receipt.files.append("CLAUDE.md")
     installed.remove()
     assert (tmp_path / "claude/CLAUDE.md").read_text() == "mine"
+
+
+def test_a_machine_beyond_the_limit_of_a_shared_plugin_changes_nothing(tmp_path: Path, monkeypatch: pytest.MonkeyPatch):
+    first = plugin(tmp_path, "claude")
+    first.install(1)
+    [own] = (first.root / MACHINES_FOLDER).iterdir()
+    own.with_name("mini.sh").write_bytes(first.own_machine()._replace(host="mini", home="/srv/mini").encode())
+    before = files_in(first.root)
+    monkeypatch.setattr(install, "MACHINES_MAX", 1)
+    with pytest.raises(Refused, match="1 machines use this plugin"):
+        plugin(tmp_path, "claude").install(1)
+    assert files_in(first.root) == before
+    monkeypatch.setattr(install, "MACHINES_MAX", 2)
+    assert plugin(tmp_path, "claude").plan_install()
