@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import os
 import subprocess
+import time
 from pathlib import Path
 
 import pytest
@@ -83,11 +84,13 @@ def test_a_kept_repository_is_not_written_into_a_hard_link_that_is_back_after_it
     assert (tmp_path / "key").read_text() == "mine"
 
 
-async def test_a_link_among_the_tasks_does_not_lead_the_sweep_into_another_folder(worker: Worker):
+async def test_files_behind_a_link_among_the_tasks_push_out_no_work(worker: Worker):
+    worker.set(kept_bytes_max=1 << 20)
     folder = worker.folder(await worker.record(worker.task(state="done")))
     write(folder, WORK | {MARK: ""})
-    folder.symlink_to(outside := folder.rename(worker.top / "outside"))
-    before = files_in(outside)
-    worker.ahead_ms = (UNFETCHED_D_MAX + 1) * DAY_MS
+    os.utime(folder, (time.time() - 60,) * 2)
+    write(outside := worker.top / "outside", {MARK: ""})
+    (outside / "large").write_bytes(os.urandom(2 << 20))
+    folder.with_name("link").symlink_to(outside)
     await sweep_uncollected(worker.context)
-    assert (files_in(outside), worker.saved()) == (before, {})
+    assert files_in(folder / "tree") == {"a.txt": "edited"}
