@@ -275,10 +275,6 @@ def hostile() -> dict[str, bytes]:
         "text surrogate": b"\x63\xed\xa0\x80",
         "text cut in a character": b"\x61\xc3",
     }
-    for info in range(0x18, 0x20):
-        for major in range(8):
-            first = bytes([major << 5 | info])
-            blobs[f"head {first.hex()} alone"] = first
     for cut in range(len(good)):
         blobs[f"cut at {cut}"] = good[:cut]
     return blobs
@@ -310,8 +306,11 @@ def test_a_float_whose_last_byte_looks_like_a_truth_value_is_still_a_float(head:
     ("data", "cause"),
     [
         (b"\x5f\x41a\xff", "indefinite or reserved length"),
+        *((bytes([head]), "indefinite or reserved length") for head in range(256) if head & 31 >= 28),
+        *((bytes([head]), "truncated$") for head in range(256) if 24 <= head & 31 < 28),
         (b"\x19\x01", "truncated$"),
         (b"\x42a", "truncated$"),
+        *((bytes([0x80 + length]), "list that is too long") for length in range(1, 24)),
         (b"\xa0", "a CBOR tag or a map"),
         (b"\xc1\x00", "a CBOR tag or a map"),
     ],
@@ -412,7 +411,9 @@ class Bounded:
     items: Annotated[tuple[bool, ...], Count(1)]
 
 
-@pytest.mark.parametrize(("place", "value"), [(0, 2), (0, True), (1, b"ab"), (2, "ab"), (2, b"a"), (3, [True, True])])
+@pytest.mark.parametrize(
+    ("place", "value"), [(0, 2), (0, True), (1, b"ab"), (1, "a"), (2, "ab"), (2, b"a"), (3, [True, True]), (3, b"")]
+)
 def test_a_field_just_beyond_its_bound_is_refused(place: int, value: object):
     fields: list[object] = [1, b"a", "a", [True]]
     assert decode_untrusted(Bounded, cbor2.dumps(fields), bytes_max=99) == Bounded(1, b"a", "a", (True,))
