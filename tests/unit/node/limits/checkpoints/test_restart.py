@@ -21,6 +21,7 @@ from node.limits.checkpoints.service import Checkpoints
 from node.limits.checkpoints.store import CheckpointStore
 from tests.fakes.desks import NO_JOURNAL, Later, returning
 from tests.fakes.secrets import CANARY
+from tests.fakes.transcripts import Claude
 
 
 class Terminal:
@@ -154,4 +155,39 @@ def test_a_denied_call_is_handed_over_without_its_secret() -> None:
     call = SimpleNamespace(call_id="1", tool="Bash", subject=f"login password={CANARY}")
     rows = [SimpleNamespace(calls=[call], results=[SimpleNamespace(call_id="1", verdict="deny")])]
     [denied] = with_denied_calls(Checkpoint(), rows, redact).denied
+    assert ("login" in denied, CANARY in denied) == (True, False)
+
+
+@pytest.mark.parametrize(
+    ("is_on", "change", "why"),
+    [(False, {}, "is off"), (True, {"task": "one"}, "a delegated task"), (True, {"status": "ended"}, "it has ended")],
+)
+async def test_an_order_says_why_a_session_has_no_restart(
+    is_on: bool, change: dict[str, object], why: str, monkeypatch: pytest.MonkeyPatch, autojump_clock: MockClock
+) -> None:
+    terminal = Terminal(monkeypatch)
+    terminal.restarts.checkpoints.is_on = lambda: is_on
+    vars(terminal.body).update(change)
+    assert why in await terminal.restarts.order("claude", "ana")
+    assert await terminal.order(0) == 0
+
+
+async def test_a_terminal_that_its_session_has_left_is_not_restarted(
+    monkeypatch: pytest.MonkeyPatch, autojump_clock: MockClock
+) -> None:
+    terminal = Terminal(monkeypatch)
+    terminal.on_save = lambda: setattr(terminal.restarts.host.terminals.local()[0], "id", "another")
+    assert await terminal.order() == 0
+
+
+async def test_the_checkpoint_of_a_hand_over_names_a_denied_call_without_its_secret(tmp_path: Path) -> None:
+    transcript = Claude("ana")
+    transcript.prompt("Fix it.")
+    transcript.denied(transcript.call("Bash", {"command": f"login password={CANARY}"}))
+    position = SimpleNamespace(helper=False, path=str(transcript.write(tmp_path)))
+    watcher = SimpleNamespace(database=SimpleNamespace(read=lambda *_: position), state_of=lambda _: None)
+    store = CheckpointStore(tmp_path / "checkpoints")
+    checkpoints = Checkpoints(store, watcher, NO_JOURNAL, int, lambda: True, lambda _: False, Later())
+    await checkpoints.save(("claude", "ana"), "quota", hands_over=True)
+    [denied] = store.read("claude", "ana", 0).denied
     assert ("login" in denied, CANARY in denied) == (True, False)

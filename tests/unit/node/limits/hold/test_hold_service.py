@@ -26,11 +26,14 @@ from node.base.messages.hold import (
     Hold,
     HoldBody,
     HoldEnd,
+    LeftProcess,
+    Waiting,
 )
 from node.base.operations.call import Call
 from node.base.operations.caller import CallingAgent, ProcessKey
 from node.base.peers.purposes import PURPOSE_END_COMMANDS
 from node.base.peers.rights import SHARED_RIGHTS, RightSettings
+from node.base.peers.serving import serve
 from node.hooks.event import HookEvent
 from node.hooks.protocol import USER_PROMPT
 from node.limits.hold import end_commands as commands
@@ -39,11 +42,12 @@ from node.limits.hold.end_commands import CommandEnder
 from node.limits.hold.handlers import HoldHandlers
 from node.limits.hold.merge import ENDS_KEY, news
 from node.limits.hold.records import HoldRecords
-from node.limits.hold.remote import answer_end_commands
+from node.limits.hold.remote import answer_end_commands, end_commands
 from node.limits.hold.service import OF_AGENTS_MAX, SOURCE, Holds
-from node.limits.hold.stop import stop_all
+from node.limits.hold.stop import resume_session, stop_all, stop_task
 from node.tasks.requester.agent_limits import process_caller_id
 from node.tasks.state.store import SCHEMA, TaskStore
+from tests.fakes.channels import ALL_MINE
 from tests.fakes.desks import NO_JOURNAL, Desk, Later, returning
 from tests.fakes.secrets import CANARY
 
@@ -310,3 +314,71 @@ async def test_a_hold_that_has_ended_does_not_come_back_from_a_machine_that_was_
     assert "\x1b" not in in_force(handlers)[0].reason
     await handlers.holds.end([HoldEnd(bytes(8), 1)])
     assert news(handlers.holds.context.store.holds(), handlers.holds.published.values()) == ([], [])
+
+
+async def test_a_narrow_hold_leaves_room_for_one_of_the_fleet(
+    handlers: HoldHandlers, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    await handlers.on(Call("", {"project": "shop"}))
+    monkeypatch.setattr("node.limits.hold.service.PAGES_MAX", 1)
+    with pytest.raises(Refused, match="no room for more than these 1 holds"):
+        await handlers.on(Call("", {"project": "blog"}))
+    await handlers.on(Call("", {}))
+    assert {one.target for one in in_force(handlers)} == {"shop", ""}
+
+
+async def test_a_release_says_that_another_machine_keeps_its_pause(
+    handlers: HoldHandlers, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    await handlers.on(Call("", {"session": "ana1"}))
+    monkeypatch.setattr("node.limits.hold.handlers.count_waiting", returning(Waiting(0, 0, refused="a rule pauses it")))
+    with pytest.raises(Refused, match="the hold has ended, but a rule pauses it"):
+        await handlers.off(Call("", {"session": "ana1"}))
+
+
+@pytest.mark.parametrize(
+    ("report", "why"),
+    [
+        (CommandsEnded(refused="it may not speak"), "it may not speak"),
+        (CommandsEnded(background=("make",), processes=(LeftProcess(77, False),)), "did not end it"),
+    ],
+)
+async def test_a_command_in_the_background_that_goes_on_does_not_pass_for_ended(
+    handlers: HoldHandlers, report: CommandsEnded, why: str
+) -> None:
+    call = Call("", {"session": "ana1", "pid": 77})
+    handlers = replace(handlers, ender=SimpleNamespace(obey=returning(report)))
+    with pytest.raises(Refused, match=why):
+        await handlers.background(call)
+    handlers.ender.obey = returning(CommandsEnded(("make",)))
+    assert (await handlers.background(call))["ended"] == ["make"]
+
+
+async def test_a_reply_of_another_kind_does_not_pass_for_ended_commands(
+    desk: Desk, handlers: HoldHandlers, nursery: Any
+) -> None:
+    async def answer(incoming: Any) -> None:
+        await incoming.channel.send(HOLD_MESSAGES.encode(Waiting(0, 0)))
+
+    await nursery.start(serve, desk.network.join(desk.mini.node), ALL_MINE, PURPOSE_END_COMMANDS, answer)
+    report = await end_commands(handlers.holds, handlers.ender, desk.mini, EndCommands("claude:ana1"))
+    assert "sent an invalid reply" in report.refused
+
+
+async def test_a_session_without_a_pause_is_not_reported_as_resumed() -> None:
+    row, found = {"session": "ana1", "node": "n", "name": "mini"}, {"ended": [], "machines": []}
+    assert "is resumed" in str(await resume_session(returning(found | {"resumed": True}), row))
+    with pytest.raises(Refused, match="has no pause that can be ended"):
+        await resume_session(returning(found | {"resumed": False}), row)
+
+
+async def test_a_task_whose_stop_was_refused_is_not_reported_as_cancelling() -> None:
+    row, sent = {"task": "one", "name": "mini"}, {"state": "sent", "reason": "it may not speak"}
+
+    async def ask(name: str, args: object) -> object:
+        return sent if name == "mail.send" else []
+
+    assert "cancelling" in str(await stop_task(ask, row))
+    sent["state"] = "refused"
+    with pytest.raises(Refused, match="was not stopped: it may not speak"):
+        await stop_task(ask, row)

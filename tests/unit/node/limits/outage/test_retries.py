@@ -72,3 +72,11 @@ async def test_a_dead_session_is_started_again_only_for_a_machine_with_that_righ
     dead = BrokenTurn(SimpleNamespace(**vars(BODY) | {"status": "ended"}), "died", 1)
     with pytest.raises(Refused, match="may not use terminals"):
         await Retries(desk).outages._settle(dead, desk.lab, CONTINUE, "")
+
+
+async def test_no_retry_is_promised_for_a_session_that_no_hook_can_wake(desk: Desk) -> None:
+    retries = Retries(desk)
+    desk.node.get(SAY).delivery.can_reach = lambda _: False
+    with pytest.raises(Refused, match="no hook can wake"):
+        await retries.outages._settle(TURN, desk.mini, RETRY, "")
+    assert not (desk.folder / "outages.json").exists()

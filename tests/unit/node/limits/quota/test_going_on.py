@@ -25,7 +25,7 @@ from node.limits.checkpoints.checkpoint import Checkpoint
 from node.limits.quota import hand_over
 from node.limits.quota.at_limit import LimitQuestions, _Stopped
 from node.limits.quota.hand_over import HandOver
-from node.limits.quota.question import Successor
+from node.limits.quota.question import WAIT, Successor
 from node.limits.quota.resume import Resumer
 from node.limits.quota.state_file import QuotaFile
 from tests.fakes.desks import Desk, returning
@@ -204,3 +204,27 @@ async def test_the_next_agent_in_a_sandbox_finds_no_login_of_the_earlier_one(des
     with pytest.raises(Refused, match="enough"):
         await service._replace_agent(terminal, "codex", "go on")
     assert found == [False]
+
+
+@pytest.mark.parametrize(("option", "words"), [("", "wait, please"), (WAIT, "until noon")])
+async def test_own_words_do_not_settle_the_question_at_a_limit(desk: Desk, option: str, words: str) -> None:
+    file = QuotaFile(f"{desk.folder}/quota.json")
+    questions = LimitQuestions(file, desk.asked, returning(), None, bool, None)
+    with pytest.raises(Refused, match="answer with one of"):
+        await questions._settle(bytes(8), _Stopped(STATE), {}, desk.mini, option, words)
+    assert not file.state.settled
+
+
+@pytest.mark.parametrize("reason", ["off", "ended", "no_checkpoint", "not_a_member", "no_repository"])
+async def test_no_successor_starts_without_a_goal_a_machine_and_the_files(desk: Desk, reason: str) -> None:
+    is_alive, opened = reason == "no_repository", []
+    terminal = SimpleNamespace(alive=is_alive, own_tree=True, sandboxed=True, session="ana", name="one")
+    service = hand_over_of(desk, *[terminal] * (reason in ("ended", "no_repository")))
+    service.checkpoints.is_on = lambda: reason != "off"
+    service.checkpoints.save = returning(Checkpoint(goal="" if reason == "no_checkpoint" else "Fix it."))
+    service.starter.terminals.context.store = SimpleNamespace(terminals=lambda _: [])
+    service.starter.open = lambda *args, **_: opened.append(args)
+    node = NodeId(bytes(16)) if reason == "not_a_member" else desk.mini.node
+    with pytest.raises(Refused) as refused:
+        await service.start(STATE, Successor("codex", node, "mini", "", True), isolated=False)
+    assert (refused.value.reason, opened) == (reason, [])

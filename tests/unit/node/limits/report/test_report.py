@@ -3,12 +3,17 @@
 from __future__ import annotations
 
 from dataclasses import replace
+from types import SimpleNamespace
 
 from node.base.journal.store import Entry
-from node.base.messages.report import Attendance, Span
+from node.base.messages.report import Attendance, ReportRequest, Span
+from node.limits.budgets.feature import BUDGETS
 from node.limits.report.absence import DEFAULT_MS, joined, reported, start_ms, unreported_since_ms
 from node.limits.report.attendance_file import AttendanceFile
+from node.limits.report.handlers import ReportHandler
 from node.limits.report.items import ItemSources, items_of
+from tests.fakes.desks import Desk, returning
+from tests.fakes.secrets import CANARY
 from tests.fuzz.targets.share import BODY
 
 MINUTE, HOUR = 60_000, 3_600_000
@@ -96,3 +101,14 @@ def test_a_held_session_is_told_once_and_only_by_its_machine():
     assert items_of(held, sources) == []
     here = Entry(0, "session.status", {"session": "a", "status": "working"})
     assert [item.why for item in items_of([here, *held], sources)] == ["paused"]
+
+
+async def test_a_report_tells_why_a_session_stopped_without_its_secret(desk: Desk):
+    row = Entry(1, "session.paused", {"session": "a", "reason": f"a leak of password={CANARY}"})
+    desk.node.journal = SimpleNamespace(
+        flush=returning(), latest=lambda event, **_: [row] * (event == "session.paused"), warnings=list
+    )
+    desk.node.services[BUDGETS] = SimpleNamespace(holds=lambda *_: False)
+    desk.tasks.machine_name, desk.tasks.results = str, SimpleNamespace(applied_in=str)
+    item, _ = await ReportHandler.answer(SimpleNamespace(node=desk.node, _task=lambda _: None), ReportRequest(0))
+    assert ("a leak of" in item.why, CANARY in item.why) == (True, False)

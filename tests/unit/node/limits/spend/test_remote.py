@@ -2,9 +2,12 @@
 
 from types import SimpleNamespace
 
+import pytest
 import trio
 
-from node.limits.spend.remote import Exchange
+from mesh.base.errors import PeerFault
+from node.base.messages.spend import SPEND_MESSAGES, AskEntries
+from node.limits.spend.remote import Exchange, page_untrusted
 
 
 async def test_a_live_machine_that_does_not_answer_is_unheard_until_it_does(autojump_clock, monkeypatch):
@@ -33,3 +36,8 @@ async def test_a_live_machine_that_does_not_answer_is_unheard_until_it_does(auto
     for unheard in (("mini",), ()):
         await exchange.fetch_unlinked_now()
         assert exchange.unheard() == unheard
+
+
+def test_a_request_is_not_taken_for_a_page_of_entries():
+    with pytest.raises(PeerFault, match="no entries of its ledger"):
+        page_untrusted(SPEND_MESSAGES.encode(AskEntries(0)))
