@@ -11,6 +11,7 @@ from node.cli.commands.job.start import offer_last_passed, offer_proposal
 from node.cli.commands.lesson.read_messages import read_messages
 from node.cli.commands.terminal import rename_kill_remove
 from node.cli.compat import claudectl
+from node.cli.compat.anthrex import _approve, with_stage
 from tests.fakes.command_user import Once, User, refusal, session_row, unknown
 
 LIMIT = min(LIMIT_KEYS)
@@ -293,3 +294,42 @@ def test_a_script_must_name_the_task_that_it_applies(user: User):
     replies = {"tasks": [{"task": "t1", "name": "mini", "kind": "run", "argv": ["make"]}]}
     assert not user.run("apply", replies).operation
     assert user.run("apply", replies, types="").args["task"] == "t1"
+
+
+WAITS = ITEM | {"how": "answer it in its terminal", "asked": [{"choices": ["a", "b"]}], "can_answer": False}
+WAITS |= {"actions": [{"do": "answer", "refused": "its machine is away"}]}
+IDLE_JOB = {"job.show": {"job": "j1", "steps": [{"step": "a", "state": "done"}], "gates": []}}
+NO_PANE = {"open": {"pids": [], "enter": None, "words": [], "why": "it runs in no terminal", "session": "s1"}}
+NO_HOOKS = {"fleet": [session_row("s" * 26, agent="cursor")]}
+NONE_KEPT = {"hive.departed": [{"content": "a", "line": "a", "is_known": False}], "hive.keep": {"imported": 0}}
+
+
+@pytest.mark.parametrize(
+    ("line", "replies", "why"),
+    [
+        ("inbox answer iiii --pick 1", {"inbox": [WAITS]}, "cannot be answered yet"),
+        ("allow api", ASKING | {"inbox": [WAITS]}, "cannot be answered from here"),
+        ("job pause j1/running", IDLE_JOB, "no step of the job is meant"),
+        ("job revise edit j1", IDLE_JOB, "no plan of this job waits"),
+        ("open s1", NO_PANE, "it runs in no terminal"),
+        ("stop ssss", NO_HOOKS, "has no hooks that could pause it"),
+        ("lesson import --from mini", NONE_KEPT, "no lesson was kept"),
+    ],
+)
+def test_a_command_that_can_have_no_effect_says_why(user: User, line: str, replies: dict[str, Any], why: str):
+    ran = user.run(line, replies, types="n\n")
+    assert (ran.operation, ran.out) == ("", "")
+    assert why in ran.error.message
+
+
+@pytest.mark.parametrize(
+    ("finish", "option", "why"),
+    [(_approve, "--version", "version 1 does not wait"), (with_stage, "--stage", "no step of stage 1 is merged")],
+)
+def test_a_line_of_anthrex_holds_only_for_the_named_version_or_stage(user: User, finish, option: str, why: str):
+    steps = [{"state": "running", "plan_stage": 1}, {"state": "done", "plan_stage": 2}]
+    job = {"job": "j1", "gate": {"version": 2, "digest": "d2"}, "steps": steps}
+    with user.console({"job.show": job}) as (console, ran):
+        assert finish(["j1"], {option: "2"}, console)[0] == "j1"
+        finish(["j1"], {option: "1"}, console)
+    assert why in ran.error.message

@@ -9,6 +9,7 @@ import subprocess
 import sys
 import termios
 from collections.abc import Iterator
+from contextlib import suppress
 from pathlib import Path
 from types import SimpleNamespace
 
@@ -20,6 +21,7 @@ from node.cli.commands.dashboard import command as dashboard
 from node.cli.commands.demo.environment import base_environ
 from node.cli.commands.terminal import put
 from node.cli.compat.brain import model_lines
+from node.cli.compat.commands import _announce
 from node.cli.compat.row import NewLine
 from node.cli.hidden_input import hidden_input
 from node.cli.shared.node import api_token, daemonize
@@ -225,3 +227,22 @@ def test_the_demo_is_not_led_to_the_users_home_or_repository(tmp_path, monkeypat
     monkeypatch.setenv("HIVEMESH_HOME", "/home")
     monkeypatch.setenv("GIT_DIR", "/repository")
     assert {"HIVEMESH_HOME", "GIT_DIR"}.isdisjoint(base_environ(tmp_path))
+
+
+def test_the_new_form_of_an_old_command_is_shown_without_the_secret_url_of_a_notice(user: User):
+    with user.console(types="") as (console, ran):
+        _announce(["rule", "add", "when status=needs_you then=webhook:https://hooks.invalid/s3cret"], console)
+    assert ("status=needs_you" in ran.err, "s3cret" in ran.err) == (True, False)
+
+
+@pytest.mark.parametrize(
+    ("keep", "name"), [(daemonize._keep_stderr, "stderr.log"), (daemonize._keep_stacks, daemonize.STACKS_FILE)]
+)
+def test_a_node_writes_no_crash_report_through_a_link(user: User, monkeypatch, keep, name: str):
+    Path("notes").write_text("mine")
+    user.home.log_file.with_name(name).symlink_to(user.folder / "notes")
+    with monkeypatch.context() as patch, suppress(OSError):
+        for redirection in ("os.dup2", "faulthandler.enable", "faulthandler.register"):
+            patch.setattr(redirection, lambda *_, **__: None)
+        keep(user.home)
+    assert Path("notes").read_text() == "mine"

@@ -6,12 +6,14 @@ import json
 import os
 from contextlib import ExitStack
 from pathlib import Path
+from types import SimpleNamespace
 
 import pytest
 
 from node.base.home import preflight
 from node.base.home.paths import find_home
 from node.cli.commands import up
+from node.cli.commands.rule import command as rule_command
 from node.cli.console import Console
 from node.cli.shared.node import daemonize
 from node.machines.upkeep import purge
@@ -155,6 +157,52 @@ def test_the_secret_url_of_a_removed_or_mistyped_notice_is_not_repeated(user: Us
     assert "s3cret" not in user.run(f"rule list '{NOTICE}'").error.message
 
 
+def test_the_secret_url_of_a_remembered_notice_is_neither_printed_nor_journalled(user: User, monkeypatch):
+    journal, row = [], {"number": 1, "origin": "remembered", "rule": NOTICE}
+    monkeypatch.setattr(rule_command, "_rows", lambda _: [row])
+    monkeypatch.setattr(rule_command, "end_rule", lambda *_: None)
+    monkeypatch.setattr(rule_command, "write_journal", lambda _, events, **__: journal.extend(events))
+    for told in (user.run("rule remove 1 --json").out, str(journal)):
+        assert ("then=webhook" in told, "s3cret" in told) == (True, False)
+
+
+def test_an_agents_user_is_told_to_paste_only_a_line_with_a_secret_url(user: User):
+    user.is_agent = True
+    assert "paste the line" in user.run(f"rule add '{NOTICE}'").error.hint
+    assert "paste the line" not in user.run("rule add 'allow command=ls'").error.hint
+
+
+def test_the_way_to_take_out_a_useless_notice_does_not_repeat_its_secret_url(user: User, monkeypatch):
+    monkeypatch.setattr(rule_command, "find_unmatched", lambda _: SimpleNamespace(why="it is mistyped", instead=[]))
+    ran = user.run(f"rule add '{NOTICE}'")
+    assert ("rule remove 1" in ran.err, "s3cret" in ran.out + ran.err) == (True, False)
+
+
+@pytest.mark.parametrize("line", ["rule import old.toml", "self import claudectl old.toml --dry-run"])
+def test_an_import_does_not_print_the_secret_url_of_a_webhook(user: User, line: str):
+    Path("old.toml").write_text('webhook = "https://hooks.invalid/s3cret"\n')
+    ran = user.run(f"{line} --json")
+    assert ("then=webhook" in ran.out, "s3cret" in ran.out + ran.err) == (True, False)
+
+
+def test_a_tested_call_is_printed_without_its_secret(user: User):
+    subject = json.loads(user.run(f"rule test Bash 'login {TOKEN}' --json").out)["subject"]
+    assert ("login" in subject, TOKEN in subject) == (True, False)
+
+
+def test_the_first_rules_are_not_written_through_a_link_that_appears_meanwhile(user: User, monkeypatch):
+    def plant_then_open(top: str):
+        (link := Path(top, rule_command.RULES_FILE)).parent.mkdir(exist_ok=True)
+        link.symlink_to(user.folder / "outside")
+        return opened_user_folder(top)
+
+    git(user.folder, "init", "-q")
+    opened_user_folder = rule_command.opened_user_folder
+    monkeypatch.setattr(rule_command, "opened_user_folder", plant_then_open)
+    assert "cannot be created" in user.run("rule init").error.message
+    assert not (user.folder / "outside").exists()
+
+
 def test_an_import_switches_on_a_command_only_after_a_typed_yes(user: User):
     Path("old.toml").write_text('[hooks.on_needs_input]\nrun = "./notify.sh"\n')
     user.home.config_file.write_text("")
@@ -186,7 +234,8 @@ def edited_twice(user: User) -> tuple[Path, str]:
 
 def test_undo_replaces_later_work_only_on_request(user: User):
     file, id_ = edited_twice(user)
-    assert user.run(f"undo {id_}").reason == "needs_yes"
+    unasked = user.run(f"undo {id_}")
+    assert (unasked.reason, unasked.error.message) == ("needs_yes", "nothing was restored, because of later work")
     user.run(f"undo {id_}", types="y\n")
     user.run(f"undo {id_} --diff --yes")
     user.run(f"undo {id_} --changed")

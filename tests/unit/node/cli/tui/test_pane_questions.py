@@ -11,6 +11,7 @@ import pytest
 from textual import events
 
 from node.base.system.late_keys import steady_ms
+from node.cli.client import NodeError
 from node.cli.tui.answers import ListAsker
 from node.cli.tui.dialogs import Confirmation
 from node.cli.tui.keys import Command
@@ -19,7 +20,7 @@ from node.cli.tui.panes.settings import SettingsPane
 from node.cli.tui.panes.terminal_stream import TerminalStream
 from node.cli.tui.router import Router
 from node.cli.tui.screen import FleetScreen
-from tests.fakes.command_user import Reached
+from tests.fakes.command_user import Reached, refusal
 
 JOB = {"gate": {"digest": "d1"}, "base": {"branch": "main"}, "line": "c1"}
 GATE = {"id": "i1", "digest": "d1", "kind": min(APPROVED_KINDS), "complete": True}
@@ -121,6 +122,15 @@ def test_an_order_to_a_job_needs_its_yes(do: str, operation: str):
 
 def test_an_agents_update_is_read_before_the_job_is_accepted():
     assert not Job().order("accept", "y", JOB | {"update": {"files": ["a.py"], "step": "update"}})
+
+
+def test_a_way_past_a_refused_merge_is_offered_only_once():
+    page = Job()
+    page._offer_ways(JOB, {}, refusal("claimed"))
+    page._choose("Y")
+    assert page.calls[0][1]["ignore_claims"]
+    with pytest.raises(NodeError, match="refused"):
+        page._offer_ways(JOB, {"ignore_claims": True}, refusal("claimed"))
 
 
 def test_a_plan_is_approved_only_whole_and_read_to_its_end():

@@ -200,3 +200,10 @@ def test_python_is_ok_only_if_it_can_make_the_calls_that_tasks_need(monkeypatch)
     monkeypatch.setitem(sys.modules, "ctypes", None)
     check = machine_checks.check_python()
     assert (check.state, "memfd_create" in check.found, "another Python" in check.mend) == ("warn", True, True)
+
+
+def test_the_time_of_a_file_behind_a_link_says_nothing_about_the_clock(home, tmp_path_factory):
+    (late := tmp_path_factory.mktemp("outside") / "late").touch()
+    os.utime(late, (4_000_000_000, 4_000_000_000))
+    home.mesh_db.symlink_to(late)
+    assert machine_checks.check_clock(home).state == "ok"

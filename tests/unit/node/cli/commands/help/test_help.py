@@ -161,3 +161,11 @@ def test_a_table_that_does_not_fit_becomes_a_list():
     start = "T\n=\n\n1. See that (A.MD).\n\n"
     assert render(page, 40, str.upper) == f"{start}key  use\n---  {'-' * 24}\n`a`  the first of the letters"
     assert render(page, 24, str.upper) == f"{start}`a`\n    use: the first of\n    the letters"
+
+
+@pytest.mark.parametrize(
+    ("words", "said"), [(["help"], "the help has nothing on"), (["rule"], "is not one of its commands")]
+)
+def test_a_misplaced_address_of_a_notice_is_not_repeated(tmp_path, words: list[str], said: str):
+    ran = call_here(tmp_path, *words, "zqx.zqx/s3cret")
+    assert (said in ran.err, "***" in ran.err, "s3cret" in ran.err) == (True, True, False)

@@ -71,6 +71,7 @@ def test_only_a_yes_reaches_the_node(node: Dialogue, line: str, operation: str, 
 def test_nobody_is_removed_along_with_an_admin_without_a_word_about_it(node: Dialogue) -> None:
     node.replies["expel.plan"] = PLAN | {"issued": [ISSUED]}
     assert node.run("machine", "remove", "mini", "--yes").code == 5
+    assert "answer y or n" in node.run("machine", "remove", "mini").err
     assert node.sent("expel") == []
     node.run("machine", "remove", "mini", typed="y\ny\n")
     assert node.sent("expel") == [{"node": "mini", "keep": ["tower1"]}]
@@ -107,6 +108,7 @@ def test_the_root_key_is_deleted_only_after_a_person_has_shown_that_it_is_writte
     assert cli.run(*export)[:2] == (5, "")
     ran = cli.run(*export, "--yes")
     assert (set(words) <= set(ran.out.split()), key.exists()) == (True, False)
+    assert "the root key is not on this machine" in cli.run(*export, "--yes").err
 
 
 def test_the_root_key_of_another_mesh_is_not_exported_and_signs_nothing(cli: Dialogue, tmp_path: Path) -> None:
@@ -140,6 +142,11 @@ def test_ssh_takes_no_machine_out_of_another_fleet(node: Dialogue) -> None:
     assert remote._check_mesh({"node": {"id": "mini"}, "mesh": {"id": "theirs", "members": 1}}) is None
 
 
+def test_ssh_does_not_invite_this_machine_itself(node: Dialogue) -> None:
+    with refused("member"):
+        RemoteMachine(SimpleNamespace(destination="localhost"), node.console())._check_mesh(STATUS)
+
+
 def test_the_flag_yes_gives_no_right_on_a_machine_that_is_added_by_ssh(node: Dialogue) -> None:
     ran = []
 
@@ -164,6 +171,12 @@ def test_the_flag_yes_answers_no_question_after_a_pairing(cli: Dialogue, monkeyp
     monkeypatch.setattr(pair, "_run_dialog", dialogue)
     cli.run("machine", "pair", "--yes", typed="\n")
     assert answers == [False]
+
+
+def test_no_pairing_begins_without_a_terminal(cli: Dialogue, monkeypatch: pytest.MonkeyPatch) -> None:
+    cli.has_node, cli.is_terminal = True, False
+    monkeypatch.setattr(pair, "_run_dialog", lambda *_: pytest.fail("nobody could compare the digits"))
+    assert "pair needs a terminal" in cli.run("machine", "pair", "--yes").err
 
 
 def test_a_machine_with_a_borrowed_name_is_not_chosen_unasked(cli: Dialogue) -> None:

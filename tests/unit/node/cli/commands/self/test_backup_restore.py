@@ -57,6 +57,9 @@ def test_a_restore_needs_a_yes_and_sets_later_settings_aside(
     cli.home.config_file.write_text("# later\n")
     assert run("restore", file, "--check", "--yes").code == 0
     assert run("restore", file, typed="\n").code == 5
+    cli.has_node = True
+    assert "the node runs" in run("restore", file, "--yes").err
+    cli.has_node = False
     assert cli.home.config_file.read_text() == "# later\n"
     assert run("restore", file, "--yes").code == 0
     assert cli.home.config_file.read_text() == 'name = "laptop"\n'

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import os
 from collections import defaultdict
 from contextlib import closing
 from pathlib import Path
@@ -13,9 +14,9 @@ from mesh.base.clock import read_clock
 from mesh.base.errors import NotRunning, OurFault, Usage
 from mesh.base.names import base32
 from node.base.storage.restore_mark import RestoreMark, write_mark
-from node.cli.commands.share import first_token, link_checks, via
+from node.cli.commands.share import first_token, link_checks, outsider, via
 from node.cli.commands.share.index import build
-from node.cli.commands.share.index.start_server import Place, listen_address, place_of
+from node.cli.commands.share.index.start_server import Place, listen_address, offer_certificate, place_of
 from node.cli.console import Console
 from node.sessions.share.index_source import Source, keep_source
 from query.access.grant_store import Register
@@ -179,3 +180,31 @@ def test_a_token_is_not_repeated_where_a_script_keeps_its_log(cli: Dialogue) -> 
     cli.replies["access.rotate"] = defaultdict(lambda: f"ask with {token}", issued | {"certificate": None})
     ran = cli.run("share", "rotate", "partner")
     assert (ran.out, "$TOKEN" in ran.err, token in ran.err) == (f"{token}\n", True, False)
+
+
+def test_a_published_name_does_not_pass_to_another_repository(
+    cli: Dialogue, grants: Register, repository: Path
+) -> None:
+    keep_source(cli.home, "p", Source("/another/p", "another"))
+    grants.store_publication(Publication("p", "published", bytes(16), "relay"))
+    with refused("other_repository"):
+        build._admit(cli.console(), "p", repository, may_replace=True)
+    assert len(grants.active(read_clock())) == 1
+
+
+def test_a_failed_order_leads_to_a_self_signed_certificate_only_after_a_yes(cli: Dialogue) -> None:
+    plan: Any = PLAN | {"keeps_self_signed": False, "authority": "https://ca.invalid/", "has_phones": False}
+    with refused("declined"):
+        offer_certificate(cli.console("y\n\n"), plan, PLAN["host"], stop)
+    assert offer_certificate(cli.console("y\ny\n"), plan, PLAN["host"], stop) is False
+
+
+@pytest.mark.skipif(not os.path.isdir("/proc/self/fd"), reason="needs the links in /proc")
+def test_the_link_of_a_pipe_tells_whether_the_parent_reads_it_or_only_writes(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(os, "getppid", os.getpid)
+    read_end, write_end = os.pipe()
+    name = f"pipe:[{os.fstat(read_end).st_ino}]"
+    with open(write_end, "wb"):
+        with open(read_end, "rb"):
+            assert name in outsider._read_by_parent()
+        assert name not in outsider._read_by_parent()
