@@ -12,8 +12,8 @@ import trio.testing
 
 from mesh.base.codec import encode
 from mesh.base.crypto import Context
-from mesh.base.errors import Refused, Usage
-from node.base.messages.inbox import SessionRequest
+from mesh.base.errors import Refused, Unreachable, Usage
+from node.base.messages.inbox import THERE, SessionRequest
 from node.base.messages.tasks import Answer, AnswerBody, WaitingBody
 from node.base.operations.call import Call
 from node.base.operations.caller import CallingAgent, ProcessKey
@@ -194,3 +194,12 @@ async def test_an_agent_sees_the_request_of_a_task_only_if_it_may_read_the_task(
     await publish(laptop.fleet.machine("mini"), laptop.machine, body)
     laptop.core.may_read_task = lambda call, task: call.may_read("shop")
     assert [(await listed(laptop, project))[0]["command"] for project in ("shop", "blog")] == ["make", ""]
+
+
+async def test_a_shown_dialog_that_only_its_window_takes_is_refused_without_asking_its_machine(laptop: Laptop) -> None:
+    body = (await laptop.items.read(laptop.call, THERE, 0)).item.published()
+    await publish(laptop.fleet.machine("mini"), laptop.machine, body)
+    with pytest.raises(Refused, match="answer it there, on mini"):
+        await answer(laptop, digest=body.digest.hex())
+    with pytest.raises(Unreachable):
+        await answer(laptop)

@@ -171,3 +171,12 @@ async def test_a_proposal_waits_for_room_in_a_full_inbox(desk: Desk) -> None:
 async def test_the_hint_offers_only_what_is_taken(desk: Desk, kind: str, options: object, offered: str) -> None:
     await ask(desk, kind=kind, options=options)
     assert how_to_answer(desk.inbox.waiting()[0], desk.directory.me, desk.directory.me)[1].endswith(f"with {offered}")
+
+
+async def test_a_question_without_options_is_not_settled_by_a_bare_yes(desk: Desk) -> None:
+    got, body, me = await ask(desk, kind="question", options=()), desk.inbox.waiting()[0], desk.directory.me
+    yes = AnswerBody(me.node, body.request, body.digest, ALLOW, desk.now_ms, False, " ")
+    with pytest.raises(Refused, match="this needs words"):
+        await desk.inbox.answer(yes, me)
+    await desk.inbox.answer(replace(yes, reason="use port 81"), me)
+    assert got == [("", "use port 81")]

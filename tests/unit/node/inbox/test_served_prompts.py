@@ -16,7 +16,9 @@ from node.base.agents.transcript import Kind
 from node.base.messages.inbox import THERE
 from node.inbox.sources import plans, served_prompts
 from node.inbox.sources.served_prompts import ServedPrompts, shows
-from tests.fakes.inbox_machine import Laptop
+from node.sessions.status.summary import SessionState
+from tests.fakes.inbox_machine import SECRET, Laptop
+from tests.fuzz.targets.share import BODY
 
 
 def prompt_of(laptop: Laptop, command: str) -> ServedPrompt:
@@ -78,3 +80,12 @@ async def test_a_yes_to_a_plan_does_not_start_a_later_plan(
         await laptop.answer(laptop.me, wakes=True)
         nursery.cancel_scope.cancel()
     assert carried_out == started
+
+
+async def test_the_list_of_sessions_shows_a_servers_dialog_without_its_secret(laptop: Laptop) -> None:
+    watcher: Any = SimpleNamespace(announce=bool)
+    served = ServedPrompts(laptop.items, watcher, {}, laptop.gate_dir)
+    served._servers.append(server := served_prompts._Server(served, "codex"))
+    await server.opened(prompt_of(laptop, f"deploy {SECRET}"))
+    working = SessionState(replace(BODY, agent="codex", session="s", status="working"), True, "hook")
+    assert served.with_prompt(working).body.waiting_for == "permission: Bash deploy <github-token>"

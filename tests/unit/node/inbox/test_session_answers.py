@@ -9,6 +9,7 @@ from typing import Any
 import pytest
 import trio
 
+from mesh.base.errors import Refused
 from node.base.agents.parts.prompts import Decision, LastingChoice
 from node.base.messages.inbox import DIALOG, PROBLEM, SCREEN, THERE, Pick, SessionRequest
 from node.base.messages.tasks import Answered
@@ -17,6 +18,7 @@ from node.hooks.event import HookEvent
 from node.inbox.check_answer import DENY
 from node.inbox.items.call_text import CallText
 from node.inbox.items.open_items import OpenItem
+from node.inbox.sources.session_answers import form_reply
 from tests.fakes.inbox_machine import SECRET, Laptop
 
 DANGEROUS = {"verdict": "ask", "reason": "it forces a push"}
@@ -284,3 +286,26 @@ async def test_a_yes_to_a_form_that_the_inbox_cannot_show_is_refused(
         await laptop.items.changed.wait()
         assert await laptop.answer(laptop.me) == "answer_there"
         assert await laptop.answer(laptop.me, decision=DENY) == "taken"
+
+
+def test_a_form_without_fields_takes_only_yes_or_no() -> None:
+    def verdict(words: str) -> str:
+        return form_reply([], Decision(True, answers={"Delete it?": words})).verdict
+
+    assert (verdict("Yes"), verdict("no")) == ("allow", "deny")
+    with pytest.raises(Refused, match="only Yes or No"):
+        verdict("not yet")
+
+
+async def test_a_choice_in_the_dialog_of_a_call_is_not_made_for_always(laptop: Laptop) -> None:
+    pressed = []
+
+    async def press(one: OpenItem, answer: Any, by: object) -> Answered:
+        pressed.append(answer.always)
+        return Answered(True, "", "")
+
+    one, got = await open_dialog(laptop)
+    one.press = press
+    assert await laptop.answer(laptop.me, reason="1", always=True) == "always"
+    assert await laptop.answer(laptop.me, reason="1") == "taken"
+    assert (pressed, got, laptop.settings.rules) == ([False], [], [])

@@ -99,3 +99,18 @@ async def test_a_command_leaves_no_process_behind(tmp_path: Path) -> None:
                     assert os.read(pipe.fileno(), 1) == b""
                     break
                 await trio.sleep(0.005)
+
+
+async def test_a_test_notice_goes_to_its_webhook_and_is_reported_without_the_address(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    url, posted = f"https://example.test/{SECRET}", []
+
+    async def post(target: str, *_: object) -> None:
+        posted.append(target)
+
+    monkeypatch.setattr(sending, "post", post)
+    notices = Notices("me", str(tmp_path / "notices.json"), list, None, {}, lambda: Now(0, 0))
+    notices.use([f"when status=your_turn then=webhook:{url}"])
+    [row] = await notices.test("mini")
+    assert (posted, row["rule"]) == ([url], "when status=your_turn then=webhook:***")
