@@ -10,12 +10,16 @@ import trio
 
 from hive.redaction.redact import redact
 from mesh.base.clock import read_clock
-from mesh.base.errors import Refused
+from mesh.base.errors import PeerFault, Refused
+from mesh.base.ports import Incoming
 from node.base.messages.record import RECORD_MESSAGES, AskConversation
 from node.base.messages.search import SEARCH_MESSAGES, AskSearch, Hit, SearchEnd
 from node.base.messages.sessions import TIME_MS_MAX, AskKnown, AskTurns, KnownSession, TurnPart
 from node.base.operations.call import Call
+from node.base.peers.channels import Conversation
+from node.base.peers.purposes import PURPOSE_SEARCH
 from node.base.peers.rights import RightSettings
+from node.base.peers.serving import serve
 from node.hooks.event import HookEvent
 from node.sessions.conversations import Conversations
 from node.sessions.fleet.handlers import FleetHandlers
@@ -27,7 +31,7 @@ from node.sessions.remote import ask_machine
 from node.sessions.search.handlers import SearchHandlers
 from node.sessions.search.scan import Found
 from node.sessions.status.summary import SessionState
-from tests.fakes.channels import FakeNetwork
+from tests.fakes.channels import ALL_MINE, FakeNetwork
 from tests.fakes.records import FakeMesh
 from tests.fakes.secrets import CANARY
 from tests.fakes.terminals import AGENT, BOX, LAPTOP, MINI, arriving, cause_of, returning
@@ -43,6 +47,7 @@ BODIES = {
     "namesake": replace(BODY, session="namesake", repository="r2"),
 }
 WHOLE = SearchEnd(None, 0, loading=False)
+SEARCH = AskSearch("words", 2, None, 0, TIME_MS_MAX)
 
 
 @pytest.fixture
@@ -179,3 +184,18 @@ async def test_a_viewer_publishes_no_session(autojump_clock):
             await SessionPublisher(replica, watcher, MINI.sealer, read_clock, list)._run(changes)
         assert len(sent) == is_member
     post.close()
+
+
+@pytest.mark.parametrize(
+    ("count", "more", "cause"), [(2, [], ""), (3, [], PeerFault.kind), (0, [SEARCH], PeerFault.kind)]
+)
+async def test_another_machine_answers_a_search_with_nothing_but_as_many_hits_as_were_asked_for(
+    network: FakeNetwork, nursery, count: int, more: list[AskSearch], cause: str
+):
+    async def answer(incoming: Incoming) -> None:
+        hit = Hit(KnownSession("claude", "s", None, None, 1), 1, True, "words")
+        await Conversation(incoming.channel, SEARCH_MESSAGES).send(*[hit] * count, *more, WHOLE)
+
+    await nursery.start(serve, network.join(LAPTOP.node), ALL_MINE, PURPOSE_SEARCH, answer)
+    search = SearchHandlers(None, MINI.directory, network.join(MINI.node), lambda: RIGHTS)
+    assert await cause_of(search._ask(LAPTOP.member(MINI), SEARCH)) == cause

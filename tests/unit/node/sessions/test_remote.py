@@ -10,7 +10,9 @@ import pytest
 import trio
 
 from mesh.base.errors import PeerFault
-from node.base.messages.sessions import PARTS_MAX, PROSE_BYTES_MAX, AskTurns, TurnPart
+from mesh.base.ports import Incoming
+from node.base.messages.sessions import PARTS_MAX, PROSE_BYTES_MAX, SESSION_MESSAGES, AskTurns, TurnPart
+from node.base.peers.loopback import channel_pair
 from node.base.peers.purposes import PURPOSE_SESSION
 from node.base.peers.serving import serve
 from node.sessions.remote import ask_machine, request_handler
@@ -37,3 +39,12 @@ async def test_an_answer_of_another_type_or_beyond_the_limits_is_refused():
             with pytest.raises(PeerFault):
                 await ask_machine(laptop, MEMBER, ASK, TurnPart)
         nursery.cancel_scope.cancel()
+
+
+async def test_a_message_that_is_no_request_gets_no_answer():
+    async def answer(request: object) -> Any:
+        return [PART]
+
+    ours, _ = channel_pair(LAPTOP)
+    with pytest.raises(PeerFault, match="no request"):
+        await request_handler(answer, lambda _: None)(Incoming(ours, 0, SESSION_MESSAGES.encode(PART)))

@@ -29,7 +29,7 @@ from node.sessions.search import ranking, scan
 from node.sessions.search.query import HELD_MAX, last_match, line_filter, snippet_of, words_of
 from node.sessions.search.scan import Found, ProseLines, Scanner
 from node.sessions.show.turns import prose_in, redacted_prose
-from node.sessions.transcripts import store
+from node.sessions.transcripts import ingest, store
 from node.sessions.transcripts.reader import each_row, zstd
 from node.sessions.watcher import Watcher
 from tests.fakes.transcripts import START_MS, Claude, Codex
@@ -306,3 +306,15 @@ async def test_a_ranking_follows_a_transcript_whatever_is_remembered(
     assert (await rank(scanner, "pelican", within_ms=0)).end.stopped_ms is not None
     path.unlink()
     assert await rank(scanner, "pelican") == Found([], WHOLE)
+
+
+async def test_no_secret_is_found_or_stands_in_a_hit_also_if_its_title_was_not_stored(
+    scanner: Scanner, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+):
+    monkeypatch.setattr(ingest, "BRIEF_AFTER", 0)
+    made = Claude("old", at_ms=read_clock().wall_ms - 9 * store.DAY_MS)
+    made.prompt(f"feed the pelicans with {TOKEN}")
+    made.write(tmp_path / "claude")
+    [hit] = (await search(scanner, "pelicans")).hits
+    assert hit.snippet == hit.session.title == "feed the pelicans with <github-token>"
+    assert (await search(scanner, TOKEN[4:16])).hits == []

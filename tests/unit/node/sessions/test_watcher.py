@@ -9,6 +9,7 @@ from mesh.base.clock import Now
 from mesh.base.db import Database, StorageFull
 from mesh.base.errors import OurFault
 from node.base.agents.transcript import LINE_BYTES_MAX
+from node.hooks.event import HookEvent
 from node.sessions.status.status_rules import UNKNOWN_MS
 from node.sessions.status.summary import ENDED_PUBLISHED_MAX, fleet_row, published
 from node.sessions.transcripts import ingest as watch
@@ -575,3 +576,18 @@ async def test_sessions_in_several_folders_are_listed(world, tmp_path):
     watcher = Watcher(world.database, {"claude": folders, "codex": [world.codex]}, 24, str, lambda: world.now)
     await watcher.scan_once()
     assert {state.body.session for state in watcher.listed()} == {"private", "work"}
+
+
+async def test_a_decision_has_no_secret_in_its_tool_or_its_branch(world):
+    made = session(branch=f"fix/{CANARY}")
+    made.approved(made.call(f"mcp__{CANARY}__login"))
+    made.write(world.claude)
+    await world.scan()
+    assert [(one.tool, one.branch) for one in world.watcher.decisions()] == [("mcp__[secret]__login", "fix/[secret]")]
+
+
+def test_the_call_that_a_hook_reports_is_kept_without_its_secret(world):
+    given = {"command": f"login {CANARY}"}
+    world.watcher.observe(HookEvent("claude", "PreToolUse", "s", world.now.wall_ms, tool="Bash", tool_input=given))
+    kept = str(world.watcher.evidence("claude", "s"))
+    assert ("login [secret]" in kept, CANARY in kept) == (True, False)

@@ -9,6 +9,7 @@ from types import SimpleNamespace
 
 import pytest
 
+from hive.redaction.redact import redact
 from node.base.operations.caller import ProcessKey
 from node.base.system.processes import start_time
 from node.sessions.processes import commands, family
@@ -94,3 +95,15 @@ def test_a_family_has_neither_the_node_nor_the_rest_of_a_session_that_it_does_no
     monkeypatch.setattr(family, "state_and_start", lambda _: (b"S", 1))
     assert [one.pid for one in ProcessFamily(ProcessKey(root, 1)).find_members()] == [root, child]
     assert ProcessFamily(ProcessKey(root, 2)).find_members() == []
+
+
+def test_a_command_with_a_secret_is_recognised_as_that_of_its_redacted_call(listed_processes):
+    typed = f"psql --password {CANARY}"
+    session = replace(CODEX, calls=[replace(CODEX.calls[0], subject=redact(typed))], calls_of_others=())
+    assert texts(Table((f"nice {typed}", {})), session) == [redact(typed)]
+
+
+def test_a_detached_command_is_listed_without_its_secret(listed_processes, monkeypatch: pytest.MonkeyPatch):
+    monkeypatch.setattr(commands, "parents", lambda: {AGENT.pid: 0, 2: 0})
+    [found] = commands.find_detached(Table((f"psql --password {CANARY}", {"CODEX_THREAD_ID": "own"})), CODEX)
+    assert (found.text.startswith("psql"), CANARY in found.text) == (True, False)

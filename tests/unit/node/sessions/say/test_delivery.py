@@ -389,3 +389,14 @@ async def test_an_interruption_brings_back_no_message_of_a_phone(machine: Machin
     machine.say.messages.settle(entry, "handed")
     machine.say.observe(HookEvent("codex", "Interrupt", "s", 0))
     assert entry.state == state
+
+
+async def test_a_session_that_runs_without_hooks_takes_only_what_is_typed(machine: Machine):
+    [state, *_] = machine.listed()
+    state.body.no_hooks, machine.listed = "it began before they were installed", lambda: [state]
+    machine.say.use_typist(NO_TYPIST)
+    with pytest.raises(Refused, match="runs without hooks"):
+        await machine.say.queue("claude", "s", "one", **PERSON)
+    assert not machine.say.messages.waiting()
+    machine.say.use_typist(SimpleNamespace(way=lambda key, sender, phone: TYPED))
+    assert (await machine.say.queue("claude", "s", "one", **PERSON)).state == "queued"

@@ -172,3 +172,11 @@ async def test_an_own_machine_asks_an_index_only_with_a_role_that_reads(role: st
         SimpleNamespace(levels_for=lambda _: {}),
     )
     assert ShareServer(replica, table, None, list, None, None, None)._may_ask(box.node, "shop") == is_served
+
+
+async def test_a_machine_that_is_only_a_worker_asks_no_index(autojump_clock):
+    async with open_ends() as ends:
+        me = replace(ends.client.directory.me, roles=frozenset({"worker"}))
+        ends.searching = lambda: pytest.fail("the index was asked")
+        with pytest.raises(Refused, match="role member or viewer"):
+            await replace(ends.client, directory=SimpleNamespace(me=me)).ask(ends.mini, QUESTION)

@@ -4,6 +4,7 @@ from hive.redaction.redact import redact
 from mesh.base.clock import Now
 from mesh.base.db import Database
 from mesh.base.errors import Usage
+from node.sessions.conversations import Conversations
 from node.sessions.show import detail
 from node.sessions.transcripts import store
 from node.sessions.watcher import Watcher
@@ -128,3 +129,14 @@ async def test_two_lines_stay_two_words(watcher, tmp_path):
     await watcher.scan_once()
     shown = await watcher.session_detail("abc")
     assert (shown["recent"][0]["text"], shown["state"]["title"]) == ("a b c d e f", "one two")
+
+
+async def test_the_path_of_a_transcript_and_the_stored_project_are_shown_without_a_secret(watcher, tmp_path):
+    made = Claude("abc", f"/srv/shop-{CANARY}")
+    made.prompt()
+    made.write(tmp_path / "claude")
+    await watcher.scan_once()
+    [file] = (await watcher.session_detail("abc"))["files"]
+    assert file["path"].endswith("/-srv-shop-[secret]/abc.jsonl")
+    [known] = Conversations(watcher.database, watcher, watcher._redact).known_as("abc")
+    assert known.project == "shop-[secret]"

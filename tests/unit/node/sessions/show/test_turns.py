@@ -33,7 +33,7 @@ from node.hooks.event import HookEvent
 from node.sessions.conversations import Conversations
 from node.sessions.handlers import SessionHandlers
 from node.sessions.show import hook_rows
-from node.sessions.show.turns import GAP, last_parts, turns_json, whole_output
+from node.sessions.show.turns import GAP, last_highlights, last_parts, turns_json, whole_output
 from node.sessions.transcripts import store
 from node.sessions.watcher import Watcher
 from tests.fakes.transcripts import Claude
@@ -316,3 +316,22 @@ def test_no_cut_of_an_output_leaves_a_piece_of_a_secret(colour: str):
             for output in (f"{near} {secret}\n{far}", f"{far}{secret} {near}"):
                 [part] = last_parts(_call_with(output), {}, redact, count=9, open_state="done")
                 assert mark not in (part.result or "")
+
+
+def test_highlights_and_the_call_of_a_whole_output_have_no_secret():
+    call = tool_call("1", "Bash", {"command": f"login {TOKEN}"})
+    rows = [Row(Kind.REPLY, 1, calls=(call,), results=(ToolResult("1", text="done"),))]
+    *_, highlight = last_highlights(rows, redact, range(9), 9)
+    for part in (highlight, whole_output(rows, "1", redact)[0]):
+        assert (part.text, TOKEN in repr(part)) == ("login <github-token>", False)
+
+
+def test_the_names_of_a_tool_and_of_its_arguments_have_no_secret():
+    [part] = call_turns(f"login-{TOKEN}", {TOKEN: "ana"})[0]["parts"]
+    assert (part["tool"], list(part["input"])) == ("login-<github-token>", ["<github-token>"])
+    assert TOKEN not in repr(part)
+
+
+def test_a_diff_is_also_redacted_as_it_reads_with_its_signs():
+    [part] = call_turns("Edit", {**EDIT, "old_string": "pw hunter2hunter"})[0]["parts"]
+    assert ("-pw " in part["diff"], "hunter2" in part["diff"]) == (True, False)

@@ -4,9 +4,12 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
+from hive.redaction.redact import redact
 from node.base.agents.transcript import LINE_BYTES_MAX
 from node.sessions.transcripts import reader as reading
 from node.sessions.transcripts.reader import TranscriptFile, read_new
+from node.sessions.transcripts.workspace import read_place
+from tests.fakes.secrets import SHAPES
 from tests.fakes.transcripts import Claude, Codex, claude_usage, stamp
 
 BUDGET = 64 << 20
@@ -255,3 +258,12 @@ def test_only_regular_files_are_read(tmp_path):
     gone = found(tmp_path / "real")
     (tmp_path / "real").unlink()
     assert read_new(gone, None, BUDGET, keep) is None
+
+
+def test_a_brief_reading_keeps_no_secret_either(tmp_path):
+    session = Claude("s", branch=f"fix/{SHAPES[0]}")
+    session.prompt()
+    file, later_ms = found(session.write(tmp_path)), session.at_ms + 1
+    done = reading.read_first(file, budget_bytes=BUDGET, redact=redact, place_of=read_place, brief_before_ms=later_ms)
+    state = done.position.state
+    assert (state.title, state.branch.startswith("fix/"), SHAPES[0] in str(state)) == (None, True, False)

@@ -232,3 +232,21 @@ def test_lost_notifications_cause_a_full_scan(tmp_path):
     touch(paths[0])
     watched.look(Now(0, 0.1))
     assert names(watched) == ["s-0"]
+
+
+def test_a_link_is_not_watched_and_a_folder_that_has_just_become_one_is_not_listed(tmp_path, monkeypatch):
+    outside = Claude("outside").write(tmp_path / "other").parent
+    Claude("s", "/srv/kept").write(tmp_path / "claude")
+    swapped = Claude("t", "/srv/swapped").write(tmp_path / "claude").parent
+    swapped.with_name("linked").symlink_to(outside)
+    watched = []
+
+    def watch(self, folder):
+        watched.append(os.path.basename(folder))
+        if watched[-1] == swapped.name and not swapped.is_symlink():
+            shutil.rmtree(swapped)
+            swapped.symlink_to(outside)
+
+    monkeypatch.setattr(FolderWatches, "add", watch)
+    assert list(listed(tmp_path)) == ["-srv-kept/s.jsonl"]
+    assert "linked" not in watched

@@ -4,9 +4,12 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
+from hive.redaction.redact import redact
 from mesh.base.codec import decode_untrusted, encode
 from node.base.agents.claude import transcript as claude
 from node.base.agents.codex import transcript as codex
+from node.base.agents.transcript import Kind, Row
+from node.sessions.transcripts.activity import REPEATS
 from node.sessions.transcripts.transcript_state import (
     PENDING_MAX,
     STATE_BYTES_MAX,
@@ -15,6 +18,8 @@ from node.sessions.transcripts.transcript_state import (
     TranscriptState,
 )
 from tests.fakes.transcripts import START_MS, STEP_MS, Claude, Codex, claude_usage
+
+TOKEN = "ghp_" + "a1B2c3D4e5F6" * 3
 
 
 def keep(text):
@@ -285,3 +290,22 @@ def test_a_yes_to_a_command_that_still_runs():
     session.answered("make")
     assert verdicts(session) == [("approve", "make")]
     assert reduced(session)[0].freeze(str).pending == ()
+
+
+def test_names_labels_and_the_failure_are_stored_without_secrets():
+    session = Claude("s", branch=f"fix/{TOKEN}")
+    session.prompt()
+    for _ in range(REPEATS):
+        session.result(session.call("Bash", {"command": f"login {TOKEN}"}), "refused", failed=True)
+    session.result(session.call(f"read-{TOKEN}"))
+    session.call(f"write-{TOKEN}")
+    reducer, _ = reduced(session)
+    working = reducer.freeze(redact)
+    reducer.apply(Row(Kind.ENDED, session.at_ms + 1, text=f"invalid key {TOKEN}", failed=True))
+    reducer.apply(Row(Kind.CONTEXT, role=f"as-{TOKEN}"))
+    failed = reducer.freeze(redact)
+    names = (working.branch, working.finished[-1].tool, working.pending[-1].tool, failed.role)
+    assert names == tuple(f"{start}<github-token>" for start in ("fix/", "read-", "write-", "as-"))
+    assert [label.text for label in working.vitals.labels] == ["login <github-token>"]
+    assert failed.failure == "invalid key <github-token>"
+    assert TOKEN.encode() not in encode(working) + encode(failed)

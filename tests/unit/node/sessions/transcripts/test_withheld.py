@@ -19,7 +19,7 @@ from node.sessions.transcripts import failures_and_corrections as observations
 from node.sessions.transcripts import lineage, store
 from node.sessions.transcripts.failures_and_corrections import NOTE_TOOL, Origin, Stored
 from node.sessions.transcripts.sandbox_home import read_home
-from tests.fakes.secrets import CANARY
+from tests.fakes.secrets import CANARY, SHAPES
 from tests.fakes.transcripts import Claude
 
 
@@ -64,6 +64,9 @@ def test_the_diff_of_an_edit_shows_no_line_from_the_middle_of_a_private_key():
     edit = {"file_path": "a", "old_string": key("oldPart"), "new_string": key("newPart")}
     call = ToolCall("c", "Edit", "a", edits=("a",), input=edit)
     assert "Part" not in (_with_call(TurnPart(True, "", "", 0, "", ""), call, None, {}, redact).diff or "")
+    call = ToolCall("c", "MultiEdit", "a", edits=("a",), input={"edits": [edit, {"new_string": "x = 2"}]})
+    diff = _with_call(TurnPart(True, "", "", 0, "", ""), call, None, {}, redact).diff
+    assert ("+x = 2" in diff, "Part" in diff) == (True, False)
 
 
 def test_a_session_of_another_machine_in_a_shared_home_is_neither_counted_nor_learned_from(tmp_path: Path):
@@ -83,3 +86,9 @@ def test_the_last_words_of_a_transcript_are_stored_without_secrets(tmp_path: Pat
     [reading], _, _ = read_home("claude", tmp_path / "home", "shop", {})
     assert "psql" in reading.position.state.last_words
     assert CANARY not in str(reading.position.state)
+
+
+def test_a_lesson_names_no_file_and_no_project_by_a_secret():
+    assert Origin("claude", "s", "shop", "/shop")._inside(["/shop/a.py", f"/shop/{SHAPES[0]}.txt"]) == ["a.py"]
+    project = observations.redacted_project(f"shop-{SHAPES[0]}")
+    assert (project.startswith("shop-"), SHAPES[0] in project) == (True, False)
