@@ -10,12 +10,15 @@ from typing import Any
 
 import pytest
 import trio
+import trio.testing
 
 from mesh.base.errors import PeerFault, Refused, Usage
+from node.base.git.command import Git
 from node.base.messages.claims import CLAIM_MESSAGES
 from node.coordination.claims import sentences
 from node.coordination.claims.claim import Claim
 from node.coordination.claims.exclusive.core import Tick
+from node.coordination.claims.exclusive.handlers import ExclusiveHandlers
 from node.coordination.claims.exclusive.service import Exclusive
 from node.coordination.claims.handlers import ClaimHandlers
 from node.coordination.claims.remote import claim_of_untrusted, claim_row
@@ -27,6 +30,7 @@ from node.hooks.event import HookEvent
 from node.hooks.protocol import PRE_TOOL_USE
 from tests.fakes.desks import NO_JOURNAL, Desk, Later, returning
 from tests.fakes.secrets import CANARY
+from tests.fakes.trees import ENVIRON, make_repository
 from tests.unit.node.coordination.claims.test_exclusive_runner import WANTED, running
 
 REPOSITORY = WANTED.repository
@@ -155,3 +159,36 @@ def test_the_reason_of_a_claim_is_told_only_in_its_project() -> None:
 
 def test_a_reported_write_outside_its_work_tree_is_left_out() -> None:
     assert writes_untrusted({"writes": [["/shop", "../a", "file"], ["/shop", "a", "file"]]}) == [Write("/shop", "a")]
+
+
+async def test_a_refused_claim_displaces_none_of_its_session(desk: Desk, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr("node.coordination.claims.soft_claim_table.SESSION_CLAIMS_MAX", 1)
+    shop = Shop(desk)
+    await shop.take(shop.ana)
+    await shop.write(shop.bob, "notes")
+    with pytest.raises(Refused, match="db is held by session ana"):
+        await shop.take(shop.bob)
+    assert sorted(one.paths for one in shop.claims.table) == [("db",), ("notes",)]
+
+
+async def test_a_wait_that_runs_out_names_the_holder_and_leaves_the_queue(
+    desk: Desk, autojump_clock: trio.testing.MockClock
+) -> None:
+    shop = Shop(desk)
+    for_db = partial(desk.call, paths=["db"], cwd=str(shop.top))
+    await shop.handlers.take(for_db(shop.ana))
+    with pytest.raises(Refused, match="db is held by session ana"):
+        await shop.handlers.take(for_db(shop.bob, wait_s=1))
+    assert [one.holder.session for one in shop.claims.table] == ["ana"]
+
+
+async def test_an_agent_sees_no_keeper_of_another_project_and_only_a_voter_becomes_one(desk: Desk) -> None:
+    top = make_repository(desk.folder / "shop", {"a": ""})
+    desk.tasks.context.own_git = Git(ENVIRON, time_limit_s=30, trusted_home=False)
+    async with running(desk.folder) as exclusive:
+        keeper = ExclusiveHandlers(desk.node, exclusive, returning()).keeper
+        with pytest.raises(Refused, match="only the keeper of its own project"):
+            await keeper(desk.call(desk.session("eve", "blog"), cwd=str(top)))
+        with trio.fail_after(5), pytest.raises(Refused, match="cannot be a keeper"):
+            await keeper(desk.call(desk.person, cwd=str(top), node="mini"))
+        assert (await keeper(desk.call(desk.session("ana"), cwd=str(top))))["node"] is None

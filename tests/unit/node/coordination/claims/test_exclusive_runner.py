@@ -14,7 +14,7 @@ import trio
 
 from mesh.base.clock import Now, read_clock
 from mesh.base.db import Database, StorageFull
-from mesh.base.errors import Unreachable
+from mesh.base.errors import Refused, Unreachable
 from mesh.base.names import NodeId, base32
 from node.base.operations.caller import ProcessKey
 from node.base.supervisor import open_supervisor
@@ -116,3 +116,12 @@ async def test_the_hook_denies_only_the_holder_of_a_claim_that_has_run_out(tmp_p
         assert not any((is_denied("dbx"), is_denied("db/a", session="s2"), is_denied("db/a", top="/other")))
         await service.free(held, "first")
         assert not (tmp_path / FILE).exists()
+
+
+async def test_only_so_many_repositories_get_a_keeper(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr("node.coordination.claims.exclusive.runner.REPOSITORIES_MAX", 1)
+    async with running(tmp_path) as service:
+        held = await service.take(WANTED, "first", 3600)
+        with pytest.raises(Refused, match="repositories have a keeper"):
+            await service.take(replace(WANTED, id="two", repository="cd" * 16), "first", 3600)
+        assert service.own() == [held]

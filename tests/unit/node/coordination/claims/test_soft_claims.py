@@ -213,3 +213,10 @@ def test_paths_branches_and_reasons_cannot_leave_their_quotes() -> None:
 def test_a_repository_without_root_commits_is_known_by_its_project() -> None:
     assert repository_key(bytes(16), "shop") == "00" * 16
     assert repository_key(None, "shop") == repository_key(None, "shop") != repository_key(None, "blog")
+
+
+def test_files_behind_a_link_in_a_held_folder_are_not_its_changes(shop: Path) -> None:
+    (shop / "inner/b.py").write_text("one")
+    (shop / "src/link").symlink_to("../inner")
+    changes = find_changes([claim("a", "src", top=str(shop))], {}, 0, 1 << 60)
+    assert [change.path for change in changes] == ["src/x.py"]

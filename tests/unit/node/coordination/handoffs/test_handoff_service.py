@@ -26,7 +26,7 @@ from node.coordination.handoffs.last_handoff import LastHandoffs
 from node.coordination.handoffs.remote import fetch, serve
 from node.coordination.handoffs.service import Handoffs
 from node.coordination.handoffs.steps import TakenSteps, read_change
-from node.coordination.handoffs.summaries import Summaries
+from node.coordination.handoffs.summaries import Summaries, parse_route_untrusted
 from node.coordination.handoffs.trees import Trees
 from node.coordination.mail.message import Address, Draft, Message
 from node.coordination.mail.wire import order_of
@@ -300,3 +300,44 @@ async def test_a_summary_needs_consent_has_no_secret_and_is_sent_only_after_a_ye
         assert not mail.has_unread()
         await question.settle("send", "")
         assert mail.has_unread()
+
+
+async def test_another_machines_refusal_is_not_taken_for_an_empty_document(desk: Desk) -> None:
+    arrivals = desk.network.join(desk.mini.node).incoming(PURPOSE_HANDOFFS.numbers)
+
+    async def refuse(request: Fetch) -> bytes:
+        raise Refused("no such session")
+
+    async def answer() -> None:
+        await serve(await arrivals.receive(), refuse)
+
+    async with trio.open_nursery() as nursery:
+        nursery.start_soon(answer)
+        with pytest.raises(Refused, match="mini: no such session"):
+            await fetch(desk.node.channels, desk.mini, Fetch("context", "ana"), 4)
+
+
+async def test_a_hand_over_whose_repository_is_gone_starts_no_task(desk: Desk) -> None:
+    handoffs, started = handoffs_of(desk), Started(desk)
+    message = await taken_on(desk, desk.mini)
+    gone = Attachment(commit=COMMIT, top=str(desk.folder / "gone")).encoded()
+    with pytest.raises(Refused, match="no longer at"):
+        await handoffs._submit(replace(message, data=gone), message.reader)
+    assert not started.requests
+
+
+async def test_only_a_session_in_a_repository_takes_a_step(desk: Desk) -> None:
+    ana = desk.session("ana")
+    step = desk.letter(desk.mini, ana, kind="task", sender=desk.mail.me, data=Attachment(work="a" * 32).encoded())
+    for reader, found in ((ana, None), (replace(ana, kind="task"), SimpleNamespace(top=desk.folder, project="shop"))):
+        steps = TakenSteps(desk.node, SimpleNamespace(repository=returning(found)))
+        with pytest.raises(Refused, match="only a session in a git repository"):
+            await steps._after_take(reader, step, {})
+
+
+def test_a_secret_in_a_models_summary_is_taken_out() -> None:
+    content = json.dumps({"to": "docs", "summary": f"the API takes password={CANARY}"})
+    role, summary = parse_route_untrusted(
+        json.dumps({"choices": [{"message": {"content": content}}]}).encode(), ["docs"]
+    )
+    assert (role, "the API takes" in summary, CANARY in summary) == ("docs", True, False)

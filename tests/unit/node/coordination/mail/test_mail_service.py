@@ -13,9 +13,10 @@ from node.coordination.mail.handlers import MailHandlers
 from node.coordination.mail.inbox_items import PersonMail
 from node.coordination.mail.loop_guard import HOPS_MAX, STREAK_MAX
 from node.coordination.mail.message import ANSWER, NOTICE, TTL_MS, Address
+from node.coordination.mail.open import open_mail
 from node.coordination.roles.bindings import Binding
 from node.coordination.roles.proven_caller import PERSON, Party
-from tests.fakes.desks import Desk
+from tests.fakes.desks import Desk, Later, returning
 from tests.fakes.secrets import CANARY
 
 
@@ -160,3 +161,38 @@ async def test_work_is_acknowledged_only_by_its_taker(desk: Desk) -> None:
         await desk.mail.ack(bob, work.id, "done")
     assert desk.mail.unacked(bob) == []
     assert (await desk.mail.ack(ana, work.id, "done")).state == "done"
+
+
+async def test_a_session_has_only_so_many_subscriptions(desk: Desk, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr("node.coordination.mail.service.READER_SUBSCRIPTIONS_MAX", 1)
+    ana = desk.session("ana")
+    for _ in range(2):
+        await desk.mail.subscribe(ana, "impl", is_on=True)
+    with pytest.raises(Refused, match="can have 1 subscriptions"):
+        await desk.mail.subscribe(ana, "docs", is_on=True)
+    assert list(desk.mail.subscriptions(ana)) == ["impl"]
+
+
+async def test_a_person_takes_a_message_only_on_the_machine_that_has_it(
+    desk: Desk, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    elsewhere, handlers = desk.letter(desk.mini, desk.session("ana")), handlers_of(desk)
+    monkeypatch.setattr(MailHandlers, "_gather", returning(([(desk.mini, elsewhere)], [])))
+    with pytest.raises(Refused, match="this message is on mini"):
+        await handlers._take(desk.call(desk.person, message=elsewhere.id))
+
+
+async def test_no_mail_opens_while_a_new_version_is_on_trial(desk: Desk, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr("node.coordination.mail.open.IS_TRIAL", True)
+    with pytest.raises(Refused, match="tries a new version"):
+        await open_mail(desk.node, Later())
+    assert not list(desk.folder.rglob("mail.db"))
+
+
+async def test_the_text_of_a_long_message_is_not_written_through_a_link(desk: Desk) -> None:
+    message = await desk.send(desk.person, desk.session("ana"), "a " * wire.TEXT_BYTES_MAX)
+    path, outside = desk.mail.database.file_of(message), desk.folder / "outside"
+    outside.write_text("mine")
+    path.unlink()
+    path.symlink_to(outside)
+    assert (desk.mail.database.file_of(message), outside.read_text()) == (None, "mine")

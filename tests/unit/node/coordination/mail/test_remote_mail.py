@@ -121,3 +121,29 @@ def test_an_old_version_or_attempt_changes_nothing_and_a_result_gets_no_result(d
     done = replace(message, state="done", reader=ana, result="thanks")
     assert state.news_of(done, desk.person, 1).kind == "result"
     assert state.news_of(replace(done, kind="result"), desk.person, 1) is None
+
+
+async def test_no_mail_is_stored_for_a_machine_without_the_role_member(desk: Desk) -> None:
+    desk.replica.members = lambda: [replace(desk.mini, roles=frozenset({"worker"}))]
+    with pytest.raises(Refused, match="mini lacks the role member"):
+        await desk.send(desk.person, Address(session="bob", node=base32(desk.mini.node)))
+    assert desk.mail.database.read(store.count) == 0
+
+
+@pytest.mark.parametrize(
+    ("reply", "error", "words"), [(wire.Stored(), PeerFault, "invalid reply"), (wire.End(), Refused, "no longer knows")]
+)
+async def test_a_message_is_not_taken_unless_its_home_gives_it(
+    desk: Desk, reply: object, error: type[Exception], words: str
+) -> None:
+    copy = await desk.receive(desk.letter(desk.mini, ana := desk.session("ana")))
+    arrivals = desk.network.join(desk.mini.node).incoming(PURPOSE_MAIL.numbers)
+
+    async def answer() -> None:
+        await (await arrivals.receive()).channel.send(MAIL_MESSAGES.encode(reply))
+
+    async with trio.open_nursery() as nursery:
+        nursery.start_soon(answer)
+        with pytest.raises(error, match=words):
+            await desk.mail.take(ana, copy.id)
+    assert not desk.mail.get(copy.id).taken_ms

@@ -261,3 +261,13 @@ def test_nothing_is_lost_or_doubled_by_cuts_duplicates_and_moving_roles(seeds):
             simulation.check()
         except AssertionError as error:
             raise AssertionError(f"seed {seed}") from error
+
+
+def test_a_full_store_keeps_not_even_the_refusal_of_another_machines_message(machines, monkeypatch):
+    monkeypatch.setattr(transaction, "STORED_MAX", 1)
+    a, b, _ = machines
+    b.send(sender=PERSON)
+    sent = a.send("b")
+    with pytest.raises(Refused, match="already wait on b"):
+        level(a, b)
+    assert b.get(sent) is None

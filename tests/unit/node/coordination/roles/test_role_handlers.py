@@ -6,9 +6,10 @@ from dataclasses import replace
 from types import SimpleNamespace
 
 import pytest
+import trio
 
-from mesh.base.errors import Refused, Usage
-from node.base.messages.roles import ROLE_MESSAGES, BindOrder
+from mesh.base.errors import PeerFault, Refused, Usage
+from node.base.messages.roles import ROLE_MESSAGES, BindingRow, BindOrder
 from node.base.peers.purposes import PURPOSE_ROLES
 from node.base.peers.rights import RightSettings
 from node.coordination.roles.address import Address, Holder, resolve_untrusted
@@ -16,7 +17,8 @@ from node.coordination.roles.bindings import Binding
 from node.coordination.roles.caller import folder_of
 from node.coordination.roles.feature import party_of
 from node.coordination.roles.handlers import RoleHandlers
-from node.coordination.roles.orders import Orders
+from node.coordination.roles.orders import Orders, ask_machine
+from node.coordination.roles.proven_caller import Party
 from node.coordination.roles.service import bindings_file
 from node.sessions.feature import FLEET
 from tests.fakes.desks import Desk
@@ -117,3 +119,34 @@ def test_a_role_in_two_repositories_of_one_name_is_no_address() -> None:
     holders = [Holder("node", "laptop", "codex", mark, "shop", role="impl", repository=mark) for mark in ("r1", "r2")]
     with pytest.raises(Usage, match="several repositories"):
         resolve_untrusted("impl@shop", holders)
+
+
+async def test_a_delegated_task_gets_no_role(desk: Desk, handlers: RoleHandlers) -> None:
+    task = Party("task", desk.roles.node, "laptop", task="own", project="shop")
+    with pytest.raises(Refused, match="a delegated task has no role"):
+        await handlers.bind(desk.call(task, role="docs"))
+    assert bound(desk) == []
+
+
+@pytest.mark.parametrize("reply", [BindingRow("no role!", "shop", 1, "codex", "bob", ""), BindOrder("impl", "", "bob")])
+async def test_another_machines_answer_has_only_bindings_of_valid_roles(desk: Desk, reply: object) -> None:
+    arrivals = desk.network.join(desk.mini.node).incoming(PURPOSE_ROLES.numbers)
+
+    async def answer() -> None:
+        channel = (await arrivals.receive()).channel
+        await channel.send(ROLE_MESSAGES.encode(reply))
+        await channel.aclose()
+
+    async with trio.open_nursery() as nursery:
+        nursery.start_soon(answer)
+        with pytest.raises(PeerFault, match="invalid answer about roles"):
+            await ask_machine(desk.node.channels, desk.mini, BindOrder("impl", "", "bob"))
+
+
+async def test_an_answer_about_roles_is_not_carried_out_as_an_order(desk: Desk, handlers: RoleHandlers) -> None:
+    desk.session("ana")
+    row = BindingRow("impl", "shop", 1, "codex", "ana", "")
+    _, incoming = await desk.open_from(desk.mini, PURPOSE_ROLES, ROLE_MESSAGES.encode(row))
+    with pytest.raises(PeerFault, match="no request about roles"):
+        await handlers.orders.serve(incoming)
+    assert bound(desk) == []

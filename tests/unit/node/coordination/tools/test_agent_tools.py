@@ -281,3 +281,26 @@ async def test_a_tasks_socket_serves_only_that_task_with_the_arguments_of_tools(
     assert await server._serve(Call("work.task", {"id": "token", "cwd": "/"})) == {"id": "*****"}
     with pytest.raises(Refused, match="claims nothing"):
         await server._serve(Call("claim.take", {"paths": ["a.py"]}))
+
+
+async def test_a_task_that_has_ended_starts_no_work(bench: Bench) -> None:
+    bench.running.final = True
+    with pytest.raises(Refused, match="does not run on this machine"):
+        await bench.submit(bench.task, on="mini")
+    assert not bench.calls
+
+
+@pytest.mark.parametrize(
+    ("reason", "hint"),
+    [("untracked", "only your user"), ("setup", "only your user"), ("no_machine", 'on="laptop"'), ("limit", "--yes")],
+)
+async def test_an_agent_is_not_advised_to_do_what_only_a_person_can(
+    desk: Desk, bench: Bench, reason: str, hint: str
+) -> None:
+    async def refuse(call: Call) -> None:
+        raise Refused("it cannot start", reason=reason, hint="add --yes")
+
+    desk.node.handler = lambda _: refuse
+    with pytest.raises(Refused, match="it cannot start") as refused:
+        await bench.submit(bench.ana)
+    assert (refused.value.reason, hint in refused.value.hint) == (reason, True)
