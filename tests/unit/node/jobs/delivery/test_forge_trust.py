@@ -23,6 +23,7 @@ from node.jobs.plan.plan import Plan, StepPlan
 from node.jobs.state.stack import Layer, Site
 from tests.fakes.job_home import refused, returning
 from tests.fakes.job_lines import JOB, JobLine, make_context
+from tests.fakes.secrets import CANARY
 from tests.fakes.trees import git, make_repository, write
 
 KEY = "ghp_" + "Ab3dE6gH9jK2mN5pQ8sT1vW4yZ7bC0eF3hJ6"
@@ -148,11 +149,11 @@ async def test_the_body_of_an_error_is_not_taken_for_a_reply(status, error):
         await forge.find("stage")
 
 
-def test_a_long_goal_is_not_cut_within_a_key():
-    plan = Plan((StepPlan("a", run="make"),), name=f"{'a' * 1_985} {KEY}")
+def test_a_long_goal_is_not_cut_within_a_secret():
+    plan = Plan((StepPlan("a", run="make"),), name=f"{'a' * 1_975} https://ana:{CANARY}@forge.localhost")
     job = engine.new_job(JOB, project="shop", text="tasks", base="base", now=1, plan=plan)
     body = texts.body_of(job, Layer("Title", ("a",), 0, "stage", "head", "base", "main"), None)
-    assert (body.startswith("aaa"), KEY[:12] in body) == (True, False)
+    assert (body.startswith("aaa"), CANARY[:8] in body) == (True, False)
 
 
 async def test_a_key_in_the_remotes_refusal_of_a_push_is_not_repeated(job, monkeypatch):
@@ -165,7 +166,8 @@ async def test_a_key_in_the_remotes_refusal_of_a_push_is_not_repeated(job, monke
     assert KEY not in caught.value.message
 
 
-async def test_commits_do_not_pass_as_free_of_secrets_once_the_repository_is_gone(job):
-    (job.top / ".git").rename(job.top.with_name("moved"))
+async def test_commits_do_not_pass_as_free_of_secrets_once_the_work_tree_is_gone(job):
+    (elsewhere := job.top.with_name("empty")).mkdir()
+    branch = JobBranch(job.line.context, JOB, replace(job.line.base, top=str(elsewhere)))
     with refused("no_repository"):
-        await Branches(job.line, SITE, ForgeSettings()).check_no_secrets(job.end, job.end)
+        await Branches(branch, SITE, ForgeSettings()).check_no_secrets(job.end, job.end)
