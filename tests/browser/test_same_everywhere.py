@@ -160,7 +160,8 @@ ANSWERS = {
     "setup": ("setup script.*Run it", "yes"),
     "held_builds": ("a build that stays here", "default"),
     "auto": ("without prompts", "no"),
-    "builds": ("may need your builds", "default"),
+    "denied": ("tools may not read", "default"),
+    "builds": ("may need your builds", "yes"),
 }
 """By a question's id: words that only it has, and the arguments of ``Client.answer``."""
 ELSEWHERE = {"needs_yes", "as_me"}
@@ -182,6 +183,7 @@ def test_each_client_asks_every_question_and_its_answers_decide_what_goes(name: 
     tracked = {
         ".gitignore": ".env*\ndata\ndist\nbuild\n",
         ".hivemesh/setup": f"#!/bin/sh\n# A yes is for this content: {name}\n",
+        ".claude/settings.json": '{"permissions": {"deny": ["Read(./.env)"]}}',
         "requirements.txt": "../tax\n",
         "list.sh": "echo got $(ls -d .env* ../tax/* */*.* cred* 2>/dev/null | LC_ALL=C sort) end\n",
     }
@@ -204,8 +206,8 @@ def test_each_client_asks_every_question_and_its_answers_decide_what_goes(name: 
     with open_client(name, laptop, top, page) as client:
         client.start("run", "sh list.sh")
         assert "got ../tax/pyproject.toml .env build/plain.js data/sent.txt end" in answer_until("got .* end")
-        client.start("delegate", "PY said.append(6 * 7)")
-        answer_until(r"\[42\]")
+        client.start("delegate", "PY said.append(42 + os.path.exists('.env'))")
+        assert "[42]" in answer_until(r"\[4[23]\]")
     assert not unasked
     delegated, ran = verb(laptop, "tasks")[:2]
     assert {row["path"] for row in ran["not_sent"]} == {".env.live", "credentials.json", "data/kept.txt", "dist/"}
