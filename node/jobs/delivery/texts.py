@@ -97,10 +97,12 @@ def _without_surplus_cells(text: str) -> str:
 def ci_prompt(failures: Sequence[Check]) -> str:
     """Write the prompt for a red CI."""
     texts = [
-        [redact_secrets(strip_hidden(_COLOUR.sub("", text))) for text in (one.name[:1_000], one.words[-20_000:])]
+        [redact_secrets(strip_hidden(_COLOUR.sub("", text))) for text in (one.name[:1_000], one.words[-21_000:])]
         for one in failures
     ]
-    logs = [quoted("a red check", f"{name[:200]}\n{around_first_error(words, 5_000)}", 6_000) for name, words in texts]
+    # The first cut may have halved a secret, so the text next to it is dropped.
+    excerpts = [f"{name[:200]}\n{around_first_error(words[-20_000:], 5_000)}" for name, words in texts]
+    logs = [quoted("a red check", excerpt, 6_000) for excerpt in excerpts]
     return "\n\n".join(
         [
             "The CI of a pull request fails on this tree. Find the cause and mend it; do not weaken a test or a check.",
@@ -186,27 +188,27 @@ def title_of(job: Job, steps: Sequence[str], place: int) -> str:
         title = one_line(purpose.partition("\n")[0], 100) + f" (stage {place})" * has_others
     else:
         title = "; ".join(map(_change_of, plans or [job.steps[name].plan for name in steps]))
-    return one_line(redact_secrets(title), 120)
+    return one_line(title, 120)
 
 
 def body_of(job: Job, layer: Layer, below: Layer | None) -> str:
     """Write the description of a pull request."""
-    steps = [
-        f"- {one_line(job.steps[name].plan.title or name, 200)}" for name in layer.steps[:100] if name in job.steps
-    ]
-    purpose = redact_secrets(_purpose(job))
+    titles = [job.steps[name].plan.title or name for name in layer.steps[:100] if name in job.steps]
+    steps = [f"- {one_line(redact_secrets(title), 200)}" for title in titles]
+    purpose = _purpose(job)
     parts = (
         purpose if len(purpose) <= 2_000 else f"{purpose[:2_000]}…",
         "\n".join(steps),
         _cautions(job, layer.landings),
         f"Stacked on #{below.number}; merge that first." if below else "",
     )
-    return redact_secrets("\n\n".join(filter(None, parts)))
+    return "\n\n".join(filter(None, parts))
 
 
 def _purpose(job: Job) -> str:
     """Return a job's goal or name; the text of a task file without a name is only that of its file."""
-    return (job.text if job.is_planned else job.plan.name).strip()
+    # Redacted before any cut, since half a secret is not recognised.
+    return redact_secrets(job.text if job.is_planned else job.plan.name).strip()
 
 
 def _change_of(plan: StepPlan) -> str:

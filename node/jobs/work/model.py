@@ -109,5 +109,6 @@ def parse_judgement_untrusted(body: bytes) -> tuple[bool, tuple[str, ...]]:
             )
         case _:
             passed, reasons = parse_pass_untrusted(text)
-    lines = redact(reasons[:REASONS_CHARS_MAX].encode("utf-8", "replace").decode()).splitlines()
+    redacted = redact(reasons[: 4 * REASONS_CHARS_MAX].encode("utf-8", "replace").decode())
+    lines = redacted[:REASONS_CHARS_MAX].splitlines()
     return passed, tuple(filter(None, lines)) or (() if passed else ("the model gave no reason",))

@@ -19,8 +19,10 @@ from node.jobs.delivery.branches import Branches
 from node.jobs.delivery.find_forge import ForgeSettings
 from node.jobs.delivery.forge import Check, Comment, Denied, Forge
 from node.jobs.delivery.remote import RemoteGit
+from node.jobs.plan.agent_reports import REASONS_CHARS_MAX
 from node.jobs.plan.plan import Plan, StepPlan
 from node.jobs.state.stack import Layer, Site
+from node.jobs.work.model import parse_judgement_untrusted
 from tests.fakes.job_home import refused, returning
 from tests.fakes.job_lines import JOB, JobLine, make_context
 from tests.fakes.secrets import CANARY
@@ -68,6 +70,27 @@ def test_a_key_reaches_neither_a_fixing_agent_nor_a_pull_request():
         texts.body_of(job, Layer("Title", ("a",), 0, "stage", "head", "base", "main"), None),
     )
     assert [("Use" in text, KEY in text) for text in written] == [(True, False)] * 4
+
+
+@pytest.mark.parametrize("padding", range(60, 200, 7))
+def test_no_cut_of_a_title_leaves_the_start_of_a_password(padding: int):
+    text = "a" * padding + " https://ana:hunter2Canary99@forge.localhost"
+    written = []
+    for name, title in ((text, ""), ("", text)):
+        plan = Plan((StepPlan("a", run="make", title=title),), name=name)
+        job = engine.new_job(JOB, project="shop", text="tasks", base="base", now=1, plan=plan)
+        written.append(texts.title_of(job, ["a"], 1))
+        written.append(texts.body_of(job, Layer("Title", ("a",), 0, "stage", "head", "base", "main"), None))
+    assert [("aaa" in one, "hunt" in one) for one in written] == [(True, False)] * 4
+
+
+def test_no_cut_of_a_log_or_of_a_model_s_reasons_leaves_a_part_of_a_password():
+    end = "hunter2Canary99@forge.localhost\nerror: no access\n".ljust(20_000, ".")
+    assert "hunt" not in texts.ci_prompt([Check("tests", "failure", f"https://ana:{end}")])
+    reasons = " https://ana:hunter2Canary99".rjust(REASONS_CHARS_MAX, ".") + "@forge.localhost"
+    reply = {"choices": [{"message": {"content": json.dumps({"verdict": "fail", "reasons": reasons})}}]}
+    passed, [reason] = parse_judgement_untrusted(json.dumps(reply).encode())
+    assert (passed, "https://" in reason, "hunt" in reason) == (False, True, False)
 
 
 def test_a_key_in_the_words_of_a_forge_reaches_neither_the_inbox_nor_an_error():
