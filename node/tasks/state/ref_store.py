@@ -181,14 +181,9 @@ def locate_store(context: TaskContext, top: Path, git: Git | None = None) -> Ref
         context: Shared dependencies of the task code.
         top: The top of the work tree.
         git: Its git, if it may be a folder without a repository.
-
-    Raises:
-        Refused: No repository is there.
     """
     private = git.private_repositories.get(top) if git else None
-    if not (found := private or WorkTree(str(top)).common_dir):
-        raise Refused(f"there is no repository at {top}", reason="no_repository")
-    clone, data_dir = Path(found), context.folder.parent
+    clone, data_dir = Path(private or WorkTree(str(top)).common_dir), context.folder.parent
     if private or clone.is_relative_to(data_dir.resolve() / "jobs"):  # Nobody pushes from our own repositories.
         return RefStore(context, clone, clone)
     return RefStore(context, clone, store_of(clone, data_dir))
