@@ -10,7 +10,10 @@ from dataclasses import dataclass
 FUNCTIONS = (ast.FunctionDef, ast.AsyncFunctionDef)
 REFUSALS = frozenset({"Refused", "PeerFault"})
 """The families of errors that refuse. Others report a slip of the user, or a fault of a machine."""
-REDACTIONS = frozenset({"redact", "_redact", "redact_secrets", "redact_fields", "masked"})
+REDACTIONS = frozenset({"redact", "_redact", "redact_secrets", "redact_fields"})
+"""Functions that redact, whether they are called or passed on."""
+MASKED = "masked"
+"""A function that redacts only where it is called, since variables have this name too."""
 LINK_FLAGS = frozenset({"O_NOFOLLOW", "O_EXCL"})
 
 
@@ -121,6 +124,8 @@ class _Finder:
         if isinstance(node, ast.keyword) and node.arg == "follow_symlinks" and ast.unparse(node.value) == "False":
             yield NOT_FOLLOWING, node, node.value
         if isinstance(node, ast.Call):
+            if _name_of(node.func) == MASKED:
+                yield REDACTION, node.func, node.func
             for part in (node.func, *node.args, *(keyword.value for keyword in node.keywords)):
                 if not isinstance(part, ast.Call) and _name_of(part) in REDACTIONS:
                     yield REDACTION, part, part

@@ -10,7 +10,7 @@ from pathlib import Path
 import pytest
 
 from tests.fakes.commands import PYTHONPATH, ROOT
-from tests.guards.mutation import Outdated, compile_without
+from tests.guards.mutation import Outdated, begin_of, compile_without
 from tests.guards.table import FOLDER, read_list
 
 SOURCE = """
@@ -97,11 +97,14 @@ def remove_guards(folder: Path, source: str, tests: str, listed: str) -> subproc
 def test_each_listed_guard_is_in_the_source_and_has_its_test(name: str):
     outdated = []
     for guard in read_list(FOLDER / f"{name}.toml"):
+        source = (ROOT / guard.file).read_text()
         try:
-            compile_without(guard, (ROOT / guard.file).read_text(), guard.file)
+            if guard.spare:
+                begin_of(guard, source)
+                continue
+            compile_without(guard, source, guard.file)
         except Outdated as error:
             outdated.append(f"{guard.place}: {guard.code}: {error}")
-        if guard.spare:
             continue
         file, *_, function = guard.test.partition("[")[0].split("::")
         if f"def {function}(" not in (ROOT / file).read_text():
