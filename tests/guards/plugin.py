@@ -25,7 +25,7 @@ from tests.guards.table import Guard, names_of, read_guards
 from tests.guards.usual import UsualGuard, find_usual_guards
 from tests.queue.rooms import mirrors_of
 
-TRIES_MAX = 10
+TRIES_MAX = 100
 """Tests that are tried for one of the usual guards. Hundreds reach some flags against links."""
 
 

@@ -16,7 +16,7 @@ RECORD = "tests/durations.txt"
 HEAD = (
     "# Written by `pytest --record-durations`: seconds of processor time, and the test that the quick run leaves out."
 )
-SLOW_S = 0.1
+SLOW_S = 0.02
 """Processor time from which a test is recorded."""
 
 
@@ -66,5 +66,5 @@ class _Recorder:
     def pytest_sessionfinish(self) -> None:
         if hasattr(self._config, "workerinput"):
             return
-        lines = [f"{time_s:.1f} {test}" for test, time_s in sorted(self._times_s.items()) if time_s >= SLOW_S]
+        lines = [f"{time_s:.2f} {test}" for test, time_s in sorted(self._times_s.items()) if time_s >= SLOW_S]
         (self._config.rootpath / RECORD).write_text("\n".join([HEAD, *lines]) + "\n")
