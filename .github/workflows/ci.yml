@@ -70,7 +70,7 @@ jobs:
         run: .venv/bin/python -m tests.pair_two_nodes
       # Also after a failed pairing: a hosted Mac may deny the local network.
       - if: ${{ !cancelled() }}
-        run: .venv/bin/python -m pytest -q -n 3 --dist loadfile
+        run: .venv/bin/python -m pytest -q -n 2 --dist loadfile
 
   release:
     name: attach the wheel to the release
