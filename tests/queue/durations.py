@@ -16,7 +16,7 @@ RECORD = "tests/durations.txt"
 HEAD = (
     "# Written by `pytest --record-durations`: seconds of processor time, and the test that the quick run leaves out."
 )
-SLOW_S = 0.02
+SLOW_S = 0.012
 """Processor time from which a test is recorded."""
 
 
