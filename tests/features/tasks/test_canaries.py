@@ -129,7 +129,7 @@ def test_no_file_without_a_commit_goes_against_its_answer(person: Person, fleet:
     git(laptop, top, "add", "prod.yml")
     git(laptop, top, "commit", "-qm", "encrypted")
     git(laptop, top, "update-index", chance.choice(["--skip-worktree", "--assume-unchanged"]), "hidden.ini")
-    folder, shared = chance.choice(["", "notes/", "src/deep/"]), f"../shared-files-{seed}"
+    folder, shared = chance.choice(["", "notes/", "src/deep/"]), f"../common-files-{seed}"
     files = {
         f"{folder}monday.sql": f"INSERT INTO people VALUES (1, '{marks['dump']}');",
         f"{folder}shop-412.json": f'{{"private_key": "-----BEGIN PRIVATE KEY-----\\n{marks["key"]}"}}',

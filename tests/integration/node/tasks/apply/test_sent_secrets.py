@@ -51,7 +51,7 @@ def commit(top: Path, files: dict[str, str]) -> None:
 @pytest.mark.parametrize("seed", [1, *soak_only(*range(2, 10))])
 async def test_no_copy_that_a_task_makes_reaches_a_branch(tmp_path: Path, seed: int):
     chance = random.Random(f"way back {seed}")
-    sources = [".env", "../shared/.env", "private/prod.yml", "assumed.ini", "skipped.ini", "credentials.yml"]
+    sources = [".env", "../common/.env", "private/prod.yml", "assumed.ini", "skipped.ini", "credentials.yml"]
     canaries = {source: f"c{chance.getrandbits(64):016x}7" for source in sources}
     async with pair(tmp_path) as p:
         make_private(p.shop)
@@ -68,11 +68,11 @@ async def test_no_copy_that_a_task_makes_reaches_a_branch(tmp_path: Path, seed: 
             steps.append(f"cp {source} gone; {COMMIT} -m added; rm gone; {COMMIT} -m deleted")
         chance.shuffle(steps)
         plain = 'echo \'connect("localhost:5432", "https://api.shop.example/v2")\' > plain.py'
-        task = await run_with(p, "; ".join([*steps, plain]), ".env", "../shared/.env")
+        task = await run_with(p, "; ".join([*steps, plain]), ".env", "../common/.env")
         # What was sent counts, whatever has become of it here.
         git(p.shop, "update-index", "--no-skip-worktree", "skipped.ini")
         git(p.shop, "checkout", "--", "private/prod.yml")
-        for source in (".env", "../shared/.env", "credentials.yml"):
+        for source in (".env", "../common/.env", "credentials.yml"):
             (p.shop / source).unlink()
         made = await p.asks.results.branch(task, None, "theirs")
         assert git(p.shop, "diff", "--name-only", "HEAD", "theirs").split() == ["code.py", "plain.py"]

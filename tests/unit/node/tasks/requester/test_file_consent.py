@@ -177,12 +177,12 @@ async def test_the_files_in_a_folder_of_with_are_judged(tmp_path):
     shop = make_repository(tmp_path / "shop", IGNORE)
     write(shop, {".env": SECRET, "dist/a.js": f"// {SECRET}", "dist/b.js": "b", "data/pg/PG_VERSION": "15"})
     write(shop, {"data/pg/base/1": "rows", "local/secrets/a": "named"})
-    write(tmp_path, {"shared/.env": "A=1", "shared/lib.py": "pass"})
-    names = ("dist", "data", "../shared", "local/secrets")
+    write(tmp_path, {"common/.env": "A=1", "common/lib.py": "pass"})
+    names = ("dist", "data", "../common", "local/secrets")
     async with open_desk(tmp_path) as desk:
         waiting = await desk.start(cwd=shop, with_paths=names, yes=True)
         task, question = await answering(desk, Answer(NO), cwd=shop, with_paths=names)
-        assert {row["path"] for row in question.question["paths"]} == {"dist/a.js", "data/pg", "../shared/.env"}
+        assert {row["path"] for row in question.question["paths"]} == {"dist/a.js", "data/pg", "../common/.env"}
         assert sent(desk, task) == {"dist/b.js", "local/secrets/a"}
         stored = git(desk.context.extra_mirror_of(task).folder, "ls-tree", "-r", task.spec.extra_files.commit)
         assert "lib.py" in stored
