@@ -1,4 +1,4 @@
-"""What the inbox takes from another machine that answers out of order."""
+"""Replies of another machine to the inbox that come out of order."""
 
 from __future__ import annotations
 

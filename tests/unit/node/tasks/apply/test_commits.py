@@ -1,4 +1,4 @@
-"""What is staged in a work tree into which commits are to go."""
+"""The index of a work tree into which commits are to go."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""What a task hears of a host that it may not reach. Words stand for addresses, and no socket can be made."""
+"""The refusal of a host that a task may not reach. Words stand for addresses, and no socket can be made."""
 
 from __future__ import annotations
 
