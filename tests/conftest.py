@@ -38,6 +38,7 @@ pytest_plugins = [
     "tests.queue.deadline",
     "tests.queue.durations",
     "tests.queue.times",
+    "tests.queue.conditions",
     "tests.guards.plugin",
 ]
 
