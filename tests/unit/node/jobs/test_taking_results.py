@@ -2,17 +2,19 @@
 
 from __future__ import annotations
 
+from contextlib import nullcontext
 from dataclasses import replace
 from types import SimpleNamespace
 
 import pytest
 
-from mesh.base.errors import Refused
+from mesh.base.errors import Refused, Usage
 from node.base.operations.call import Call
 from node.jobs import accept_handler, result_handlers
 from node.jobs.branch.accept import Accepted
 from node.jobs.branch.branch import JobBranch
 from node.jobs.plan.plan import StepPlan, Verifier
+from node.jobs.plan.profile import Profile
 from node.jobs.result_handlers import JobResult
 from node.jobs.state.events import Ended
 from node.jobs.state.job import Landing, Step
@@ -32,7 +34,9 @@ class Taking:
 
     def __init__(self, home, monkeypatch) -> None:
         self.home, self.merges, self.cautions = home, [], []
-        self.update, self.is_tree_changed = None, False
+        self.update, self.is_tree_changed, self.open_prs = None, False, []
+        deleted = SimpleNamespace(path="gone", before="old", after=None)
+        self.accepted = Accepted("main", LINE, "", (deleted,), (), (), (), Written())
         for module in (accept_handler, result_handlers):
             monkeypatch.setattr(module, "load_result", self._load)
         monkeypatch.setattr(accept_handler, "rebase", self._rebase)
@@ -60,7 +64,9 @@ class Taking:
         return await result_handlers.result_handlers(self.home.node, self.home.fleet)[operation](call)
 
     async def _load(self, *_):
-        return JobResult(self.job, JobBranch(self.home.context, JOB, self.home.base), LINE, self.cautions, [])
+        return JobResult(
+            self.job, JobBranch(self.home.context, JOB, self.home.base), LINE, self.cautions, self.open_prs
+        )
 
     async def _rebase(self, *_):
         return self.update
@@ -69,7 +75,7 @@ class Taking:
         if check:
             await check(["Makefile"])
         self.merges += [] if is_dry_run else [options]
-        return Accepted("main", LINE, "", (), (), (), (), Written())
+        return self.accepted
 
     async def _apply(self, job_branch, end, cwd, agree, **options):
         changes = [SimpleNamespace(path=b"Makefile")]
@@ -177,3 +183,59 @@ async def test_an_agent_applies_only_what_it_may_edit_and_without_the_persons_ap
         await taking.call("job.apply", replace(AGENT, is_read_only=True))
     await taking.call("job.apply", AGENT)
     assert [one["agreed"] for one in taking.merges] == [()]
+
+
+@pytest.mark.parametrize("machines", [[], [Machine("node", "tower", "linux", True, asks=True)]])
+async def test_without_a_machine_for_the_check_the_job_is_merged_and_called_untested(taking, machines):
+    await taking.start()
+    taking.update, taking.home.jobs.ports.work.machines = MOVED, returning(machines)
+    found = await taking.call("job.accept")
+    assert (found["merge_checked"], taking.home.performed, taking.merges[0]["checked"]) == (False, [], None)
+    assert found["untested"] == ["the merge, because the check did not run: no machine can run it now without asking"]
+
+
+async def test_an_accept_without_its_check_names_what_differs_from_the_checked_files(taking):
+    await taking.start()
+    taking.update, taking.accepted = MOVED, replace(taking.accepted, untested=["names"], untested_edits=["a.txt"])
+    found = await taking.call("job.accept", no_check=True)
+    assert found["untested"] == ["main differs from the checked files in names", "your uncommitted changes to a.txt"]
+    assert (found["files"], taking.home.performed) == ([{"path": "gone", "change": "D"}], [])
+
+
+async def test_a_check_of_the_merge_that_was_cancelled_is_neither_a_pass_nor_a_failure(taking):
+    await taking.start()
+    taking.update, taking.home.jobs.ports.work.perform = MOVED, returning(Ended(id="check", outcome="cancelled"))
+    with refused("check_lost"):
+        await taking.call("job.accept")
+    assert taking.merges == []
+
+
+async def test_the_merge_is_checked_by_the_profile_as_it_is_now(taking):
+    await taking.start()
+    taking.job.is_planned, taking.job.profile, taking.update = True, Profile("old check"), MOVED
+    profiles = taking.home.jobs.ports.profiles
+    profiles.for_task_file, profiles.accepting = returning(Profile("new check")), lambda top: nullcontext()
+    await taking.call("job.accept")
+    assert [action.command for action, _ in taking.home.performed] == ["new check"]
+
+
+async def test_a_merge_into_another_branch_takes_no_update_from_the_jobs_own(taking):
+    await taking.start()
+    taking.update = MOVED
+    with pytest.raises(Usage, match="--update is for the branch"):
+        await taking.call("job.accept", into="topic", update=True)
+    await taking.call("job.accept", into="topic")
+    assert ([one["into"] for one in taking.merges], taking.home.performed) == (["topic"], [])
+
+
+@pytest.mark.parametrize(("open_prs", "way"), [([], "--update"), (["link"], "on the pull request's branch")])
+async def test_a_conflict_with_the_moved_branch_is_refused_with_the_way_that_fits(taking, monkeypatch, open_prs, way):
+    async def conflicting(*_, **__):
+        raise Refused("it conflicts", reason="conflict")
+
+    await taking.start()
+    taking.update, taking.open_prs = Update(LINE, *["2" * 40] * 4, ("cart.py",)), open_prs
+    monkeypatch.setattr(accept_handler, "accept", conflicting)
+    with pytest.raises(Refused, match=r"in cart\.py; nothing was changed") as refusal:
+        await taking.call("job.accept")
+    assert way in refusal.value.hint

@@ -6,16 +6,19 @@ from types import SimpleNamespace
 
 import pytest
 
-from mesh.base.errors import Refused
+from mesh.base.errors import Refused, Usage
 from node.base.operations.call import Call
+from node.jobs.branch.branch import JobBranch
 from node.jobs.history_handlers import HELPER_USD_MAX, JobHistory
 from node.jobs.idle import IdleWork
 from node.jobs.profile.idle import IdleState, IdleTerms
 from node.jobs.service.run_action import history_origin
 from node.jobs.state.actions import RunAgent
-from node.jobs.state.events import Order
+from node.jobs.state.events import Ended, Order
 from node.jobs.work.choose_machine import SANDBOX
-from tests.fakes.job_home import AGENT, JOB, refused
+from node.undo.store import list_copies
+from tests.fakes.job_home import AGENT, JOB, refused, returning
+from tests.fakes.trees import git, make_repository
 
 FILE = 'budget_usd = 99\n[[task]]\nname = "one"\nrun = "make"\n'
 
@@ -87,3 +90,44 @@ async def test_no_idle_work_runs_before_a_file_is_set(home, idle):
     with refused("no_idle_work"):
         await idle.run_now(Call("idle.run", {}))
     assert home.store.unfinished() == []
+
+
+@pytest.mark.parametrize("is_set_aside", [False, True])
+async def test_the_distiller_is_charged_to_its_job_and_deletes_no_work_that_a_discard_has_not_set_aside(
+    home, is_set_aside
+):
+    top = make_repository(home.folder / "shop", {"a": ""})
+    home.node.databases = {"tasks.db": None}
+    home.node.replica.now_ms = home.context.now_ms
+    home.jobs.ports.work.perform = returning(Ended(id="lessons", outcome="ok", cost_usd=0.45))
+    history = JobHistory(home.node, home.jobs.ports.work, lambda: home.jobs)
+    run, branch = await home.add(), JobBranch(home.context, JOB, home.base)
+    work = git(top, "commit-tree", "-m", "work", "HEAD^{tree}")
+    await branch.refs.keep(work)
+    await run.apply(Order(verb="cancel"))
+    await run.apply(Order(verb="discard"))
+    if is_set_aside:
+        await branch.discard()
+        await branch.refs.keep(work)  # The distiller's task brings a ref of its own.
+
+    action = RunAgent(id="lessons", step="", role="helper", commit=run.job.line, prompt=())
+    await history._run_helper(history_origin(run.job, run.origin), action)
+
+    assert (await branch.refs.all(), len(list_copies(str(home.context.undo_dir)))) == ({}, 1)
+    assert run.job.cost_usd == 0.45
+
+
+@pytest.mark.parametrize(("option", "is_agreed"), [("quarantine", True), ("decline", False)])
+async def test_a_test_is_put_in_quarantine_only_by_the_option_for_it(home, option, is_agreed):
+    async def settle(answer: bool) -> str:
+        answers.append(answer)
+        return ""
+
+    answers, home.node.databases = [], {"tasks.db": None}
+    home.node.replica.now_ms, home.node.get(None).questions = home.context.now_ms, home.inbox
+    history = JobHistory(home.node, home.jobs.ports.work, lambda: home.jobs)
+    await history._propose("key", "quarantine test_race", "", "shop", settle)
+    with pytest.raises(Usage):
+        await home.inbox.open["key"].settle("", "some words")
+    await home.inbox.open["key"].settle(option, "")
+    assert answers == [is_agreed]

@@ -4,6 +4,7 @@ from mesh.base.errors import Refused
 from node.base.home.paths import find_home
 from node.cli.tui.client import NodeClient
 from node.cli.tui.panes.job import JobPane
+from node.cli.tui.panes.jobs import JobsPane
 from node.jobs import engine, view
 from node.jobs.plan.plan import Plan, StepPlan
 from node.jobs.state.events import Conditions
@@ -107,3 +108,22 @@ async def test_a_red_merge_offers_an_update_whose_change_is_shown_before_the_mer
             await host.sees("Changes of update-1", "vat")
             await host.press("q", "Y", "y")
             await host.sees("untested: your edits")
+
+
+@in_asyncio
+async def test_the_list_of_jobs_offers_to_open_the_chosen_one(tmp_path):
+    home = find_home(str(tmp_path), {})
+    jobs = [running_job() | {"job": name * 26, "title": f"goal {name}", "needs_person": False} for name in "ab"]
+    with FakeDaemon(home, {"job.list": {"jobs": jobs, "unreachable": []}}):
+        async with hosting(pane := JobsPane(NodeClient(home), {"job": "b" * 26})) as host:
+            await host.sees("goal a", "goal b")
+            assert (pane.view.item, len(list(pane.commands()))) == ("b" * 26, 1)
+
+
+@in_asyncio
+async def test_an_empty_list_of_jobs_says_how_to_start_one(tmp_path):
+    home = find_home(str(tmp_path), {})
+    with FakeDaemon(home, {"job.list": {"jobs": [], "unreachable": []}}):
+        async with hosting(pane := JobsPane(NodeClient(home))) as host:
+            await host.sees("No jobs yet.")
+            assert list(pane.commands()) == []

@@ -263,3 +263,17 @@ async def test_the_agents_last_words_are_told_without_a_secret():
     found, _ = with_installs(answer)
     assert await found.run(lambda: 1) is None
     assert ("It needs" in found.why_none(), CANARY in found.why_none()) == (True, False)
+
+
+async def test_an_agent_cannot_choose_the_models_of_a_profile():
+    letter = b'check = "true"\n[models.reviewer]\nmodel = "claude:x"'
+
+    def answer(action, setup):
+        if isinstance(action, RunAgent):
+            return {"outcome": "ok", "letters": {"profile.toml": letter}}
+        return None
+
+    found, actions = with_installs(answer, Files({}))
+    assert await found.run(lambda: 1) is None
+    assert "an agent's answer was invalid" in found.why_none()
+    assert [list(action.files) for action, _ in actions] == [[], ["failed.txt"]]

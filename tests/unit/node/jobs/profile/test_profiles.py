@@ -14,7 +14,7 @@ from mesh.base.errors import Refused
 from node.base.git.repository import Repository
 from node.base.messages.auto_setup import Install
 from node.cli.commands.job.text import is_detecting, next_steps
-from node.jobs.plan.profile import Profile
+from node.jobs.plan.profile import Choice, ModelRow, Profile
 from node.jobs.profile.profiles import Profiles
 from node.jobs.profile.proof import Prover
 from node.jobs.profile.record import Checked, Version
@@ -241,3 +241,32 @@ async def test_a_job_that_waits_for_a_profile_ends_when_that_is_rejected(tmp_pat
     nursery.start_soon(reject)
     with trio.fail_after(5), pytest.raises(Refused, match="was rejected"):
         await profiles.wait(tmp_path, {})
+
+
+async def test_a_repositorys_row_of_models_replaces_the_general_one_and_a_plans_replaces_both(tmp_path, nursery):
+    async def model(overrides: dict[str, object]) -> str:
+        return (await profiles.for_task_file(tmp_path, overrides)).models["reviewer"].choice.model
+
+    profiles, around = opened(tmp_path, nursery)
+    around.models = lambda: {"reviewer": ModelRow(Choice("claude", "general"))}
+    repository = await profiles.find(tmp_path)
+    await profiles.set_row(repository, "reviewer", ModelRow(Choice("codex", "own")))
+    assert await model({}) == "own"
+    assert await model({"models": {"reviewer": {"model": "claude:planned"}}}) == "planned"
+    await profiles.set_row(repository, "reviewer", None)
+    assert await model({}) == "general"
+
+
+async def test_a_copy_from_a_trusted_machine_is_in_use_without_a_question(tmp_path, nursery):
+    profiles, around = opened(tmp_path, nursery)
+    around.copied = Version(Profile("make"), copied_from="mini"), True
+    assert (await profiles.current(tmp_path, {}), around.items) == (Profile("make"), {})
+
+
+async def test_a_proposal_is_rejected_by_its_item(tmp_path, nursery):
+    profiles, around = opened(tmp_path, nursery)
+    around.copied = Version(Profile("make"), copied_from="mini"), False
+    await profiles.current(tmp_path, {})
+    (item,) = around.items.values()
+    await item.settle("reject", "")
+    assert (await profiles.current(tmp_path, {}), around.items) == (None, {})

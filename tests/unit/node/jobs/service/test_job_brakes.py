@@ -7,13 +7,13 @@ import pytest
 import trio
 import trio.testing
 
-from mesh.base.errors import OurFault, Refused
+from mesh.base.errors import OurFault, Refused, Usage
 from node.jobs.plan.plan import Plan, StepPlan
 from node.jobs.plan.profile import Profile
 from node.jobs.service import store
 from node.jobs.service.jobs import COPIED
 from node.jobs.service.run_action import site_of
-from node.jobs.state.actions import Merge
+from node.jobs.state.actions import Merge, RunCommand
 from node.jobs.state.events import Ended, Failed, Order, Started
 from node.tasks.requester.agent_limits import TIMEOUT_S
 from tests.fakes.job_home import FROM_LAPTOP, JOB, LAPTOP, refused, returning
@@ -129,3 +129,49 @@ async def test_a_changed_profile_takes_no_protection_from_a_running_job(home):
     run = await home.add()
     await home.jobs._adopt(run, Profile(protected=("keys/**",)))
     assert run.job.profile.protected == ("deploy/**", "keys/**")
+
+
+async def test_a_job_of_another_machine_that_is_refused_ends_without_a_task(home, nursery):
+    run = await home.add(given_by=FROM_LAPTOP, approval="make")
+    nursery.start_soon(home.jobs.accompany, run)
+    await trio.testing.wait_all_tasks_blocked()
+    (question,) = home.inbox.open.values()
+    assert home.jobs.json(JOB)["needs_person"]
+    with pytest.raises(Usage):
+        await question.settle("", "maybe")
+    await question.settle("refuse", "")
+    assert (run.job.state, run.job.reason, home.agreed) == ("failed", "it was refused on tower", [])
+    assert not any(isinstance(action, RunCommand) for action in run.outbox.values())
+
+
+async def test_a_goal_fails_with_the_rejection_of_its_profile(home, autojump_clock):
+    async def rejected(*_, **__):
+        raise Refused("the profile was rejected")
+
+    home.jobs.ports.profiles.current, home.jobs.ports.profiles.wait = returning(), rejected
+    home.jobs.ports.profiles.why = lambda top: ""
+    run = await home.add(Plan((StepPlan("one", "Do it.", owns=("a",), test="check"),), goal="a goal"))
+    with trio.move_on_after(1):
+        await home.jobs.accompany(run)
+    assert (run.job.state, run.job.reason) == ("failed", "the profile was rejected")
+
+
+async def test_the_charge_for_a_lost_task_is_lowered_when_its_machine_tells_the_cost(home):
+    run = await home.add(WRITER, budget_usd=5)
+    writer = next(iter(run.outbox))
+    await run.apply(Started(id=writer, task="task", node="", name=""))
+    await run.apply(Ended(id=writer, task="task", outcome="lost"))
+    assert home.jobs.json(JOB)["lost_usd"] == 2.5
+
+    home.jobs.ports.work.wait_cost = returning(0.25)
+    async with trio.open_nursery() as home.jobs._nursery:
+        home.jobs._recounted.clear()  # The stand-in for the nursery has dropped the first start.
+        home.jobs._follow_lost(run.job)
+    home.restart()
+    assert [home.jobs.json(JOB)[name] for name in ("lost_usd", "cost_usd")] == [0, 0.25]
+
+
+async def test_an_applied_job_remembers_the_commit(home):
+    run = await home.add()
+    await home.fleet.note_applied(JOB, run.job.line)
+    assert run.job.applied == run.job.line

@@ -4,9 +4,9 @@ import msgspec
 import pytest
 
 from mesh.base.errors import Refused, Usage
-from node.jobs.plan.plan import Plan, StepPlan
+from node.jobs.plan.plan import Plan, StepPlan, Verifier
 from node.jobs.state.events import Order
-from tests.sim.jobs import PROFILE, Reply, World
+from tests.sim.jobs import PROFILE, Reply, World, stage_of
 
 PLAN = Plan(steps=(StepPlan("a", "Write a."),))
 
@@ -104,3 +104,27 @@ def test_a_paused_step_that_is_skipped_says_why():
         .order("cancel", "a")
     )
     assert (world.states["b"], world.job.steps["b"].reason) == ("skipped", "a is not done")
+
+
+def test_stopped_steps_are_retried_overridden_cancelled_and_edited():
+    steps = tuple(StepPlan(name, "Write no.", verify=(Verifier("run", "check"),), max_retries=0) for name in "abcd")
+    world = World(Plan(steps=steps))
+    world.agents["/write"] = lambda call: Reply(files={"*": "yes" if "Write yes." in call.prompt else "no"})
+    world.commands["check"] = lambda call: call.tree.get(f"{call.action.step}.txt", "yes") == "yes"
+    assert set(world.run().states.values()) == {"needs_human"}
+
+    world.order("retry", "a", text="Write yes.").order("override", "b").run()
+    world.order("change", plan=Plan(steps=(*steps[:3], msgspec.structs.replace(steps[3], prompt="Write yes.")))).run()
+    world.order("cancel", "c").run()
+
+    assert world.states == {"a": "done", "b": "done", "c": "cancelled", "d": "done"}
+    assert [world.tree.get(f"{name}.txt") for name in "abcd"] == ["yes", "no", None, "yes"]
+
+
+def test_a_step_whose_task_cannot_start_waits_for_a_person_and_goes_on_after_a_retry():
+    world = World(PLAN)
+    world.broken = lambda action: "the repository is away" * (stage_of(action) == "write")
+    assert "It could not start: the repository is away" in world.run().item
+    assert len(world.of("write")) == 1
+    world.broken = lambda action: ""
+    assert world.order("retry", "a").run().job.state == "ready"
