@@ -97,6 +97,7 @@ async def test_managed_ends_if_it_may_be_from_an_earlier_fleet(node, monkeypatch
     monkeypatch.setattr(rights, "IS_TRIAL", True)
     await node.start(f"managed = true\n{settings}", edited_s)
     assert node.services[MANAGED_NOTE].state.membership == membership
+    assert node.services[MANAGED_NOTE].state.is_doubtful == (membership == ENDED), "a guess is told"
 
 
 async def test_managed_ends_if_this_machine_has_left_a_fleet(node: OldNode, monkeypatch):
@@ -105,6 +106,16 @@ async def test_managed_ends_if_this_machine_has_left_a_fleet(node: OldNode, monk
     monkeypatch.setattr(rights.former_meshes, "load", lambda *_: [SimpleNamespace(record=SimpleNamespace(version=1))])
     await node.start("managed = true")
     assert node.services[MANAGED_NOTE].state.membership == ENDED
+
+
+async def test_managed_from_before_this_machine_left_a_fleet_ends_without_a_warning(node: OldNode, monkeypatch):
+    await node.start()
+    os.unlink(node.services[MANAGED_NOTE].path)
+    monkeypatch.setattr(rights.former_meshes, "load", lambda *_: [SimpleNamespace(record=SimpleNamespace(version=1))])
+    monkeypatch.setattr(rights, "version_ms", lambda _: (JOINED_S + 2) * 1000)
+    await node.start("managed = true", JOINED_S + 1)
+    note = node.services[MANAGED_NOTE].state
+    assert (note.membership, note.is_doubtful) == (ENDED, False)
 
 
 async def test_a_home_that_may_be_one_of_several_takes_only_its_own_refs(node: OldNode):
