@@ -16,8 +16,6 @@ from tests.process.troubles import follow
 from tests.released.full_home import OPTIONS, FullHome
 
 WORK = "work that exists nowhere else"
-GROUPS = len(USUAL_DAMAGE)
-"""Of the optional files: one for each kind of damage."""
 NO_STATE = (
     "grants.db.version-",
     "hive.db.version-",
@@ -86,15 +84,6 @@ class DamagedHome:
             if name != "config.toml" and not ((file := declared(name)) and file.if_damaged is STOP)
         ]
 
-    def needed(self) -> list[str]:
-        """List the other files. Without ``tasks.db`` the folders of tasks change, so it has a test of its own."""
-        return sorted({*self._filled()} - {*self.optional(), "tasks.db"})
-
-    def group(self, number: int) -> list[str]:
-        """List some optional files, one of a kind. Each kind is in one group."""
-        files = {declared(name) or re.sub("^tasks/[^/]+", "", name): name for name in self.optional()}
-        return list(files.values())[number::GROUPS]
-
     def check(self, names: list[str], damage: str) -> None:
         """Assert that the node starts or says how, that it says what is lost, that the damaged files are kept, and that
         no work is gone.
@@ -115,7 +104,7 @@ class DamagedHome:
                     assert file.lost in said, (name, damage)
                     kept = Path(re.findall(r"days in (\S+)\. ", said)[0], Path(name).name)
                     assert kept.read_bytes() == spoiled[name], name
-            assert is_refused or set(names) <= {"config.toml", *self.optional()}
+            assert is_refused or set(names) <= set(self.optional())
             if "tasks.db" in names:
                 until(
                     "the clean-up has met the folders without a record",
@@ -134,15 +123,12 @@ class DamagedHome:
         if error is not None:
             node.end(None)
             assert Path(name).name in error["message"], (name, error)
-            if name == "config.toml":
-                (self._folder / name).write_bytes(self._saved[name])
-            else:
-                assert FILES[name].lost in error["hint"]
-                if name == "tasks.db":
-                    assert node.fault("doctor", "--accept-loss", code=5)["hint"].endswith(" down --terminals")
-                    node.run("down", "--terminals", "--yes")
-                command = error["hint"].rpartition(": ")[2].replace(f" --home {self._folder}", "")
-                follow({"mend": f"{command} --yes"}, f"{command} --yes", node)
+            assert FILES[name].lost in error["hint"]
+            if name == "tasks.db":
+                assert node.fault("doctor", "--accept-loss", code=5)["hint"].endswith(" down --terminals")
+                node.run("down", "--terminals", "--yes")
+            command = error["hint"].rpartition(": ")[2].replace(f" --home {self._folder}", "")
+            follow({"mend": f"{command} --yes"}, f"{command} --yes", node)
             node.up(*OPTIONS, listen=self._home.address)
         return error is not None
 

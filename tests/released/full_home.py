@@ -303,7 +303,8 @@ class FullHome:
         laptop.ask("share", "remove", "--outsider", "dave")
         server = laptop.begin("--json", "share", "index", "serve", "--listen", "127.0.0.1:0", "--tls")
         assert server.stdout is not None
-        assert "serve_at" in json.loads(server.stdout.readline())
+        served = json.loads(server.stdout.readline())
+        self.made |= {name: served[name] for name in ("pin", "fingerprint")}
         server.terminate()
         server.communicate(timeout=60)
 

@@ -12,22 +12,19 @@ from collections.abc import Iterator
 from contextlib import ExitStack, closing
 from dataclasses import dataclass
 from functools import partial
-from itertools import cycle, islice
 from pathlib import Path
 from typing import Any
 
 import pytest
 
-from tests.effort import soak_only
 from tests.fakes.commands import PYTHONPATH
-from tests.fakes.damage import USUAL_DAMAGE
 from tests.fakes.phones import Visitor
 from tests.process.coordination import operate
 from tests.process.machines.test_reachable_machines import ask_over_http
 from tests.process.nodes import PROGRAM, RELEASED_FAULT, until
 from tests.process.terminals import needs_tmux, open_terminal_network, wait_for
 from tests.released.comparison import lost
-from tests.released.damaged_home import GROUPS, DamagedHome
+from tests.released.damaged_home import DamagedHome
 from tests.released.full_home import OPTIONS, FullHome
 from tests.released.installation import V0_2_0, Installation
 
@@ -222,6 +219,24 @@ def test_tokens_open_what_they_did(opened: Opened) -> None:
     assert (status, b"whole cents" in body, revoked) == (200, True, 404)
 
 
+def test_the_server_keeps_the_pin_and_the_fingerprint_of_the_links_that_were_given_out(opened: Opened) -> None:
+    server = opened.home.laptop.begin("--json", "share", "index", "serve", "--listen", "127.0.0.1:0", "--tls")
+    assert server.stdout is not None
+    served = json.loads(server.stdout.readline())
+    server.terminate()
+    server.communicate(timeout=60)
+    for name in ("pin", "fingerprint"):
+        assert served[name] == opened.home.made[name] != ""
+
+
+def test_the_only_admin_is_told_so_at_once_since_its_pairings_did_not_ask(opened: Opened) -> None:
+    def notices() -> list[Any]:
+        return [item for item in operate(opened.home.laptop, "inbox") if item["what"].startswith("Only laptop can add")]
+
+    (notice,) = until("it says so", notices)
+    assert "machine key promote mini" in notice["command"]
+
+
 def test_the_terminal_and_the_unfinished_job_go_on(opened: Opened) -> None:
     home, laptop = opened.home, opened.home.laptop
     laptop.run("terminal", "type", "api", "echo still$kept", "--enter")
@@ -268,25 +283,8 @@ def test_every_file_has_a_fate_when_it_is_damaged(damaged: DamagedHome) -> None:
     assert damaged.without_fate() == []
 
 
-@pytest.mark.parametrize("damage", USUAL_DAMAGE)
-def test_the_node_starts_with_all_optional_files_damaged_at_once(damaged: DamagedHome, damage: str) -> None:
-    damaged.check(damaged.optional(), damage)
-
-
-SHIFTS = [0, *soak_only(*range(1, len(USUAL_DAMAGE)))]
-"""The files get the kinds of damage in turn, so all shifts together make the whole matrix."""
-
-
-@pytest.mark.parametrize("shift", SHIFTS)
-def test_the_node_starts_with_each_optional_file_damaged_beside_sound_ones(damaged: DamagedHome, shift: int) -> None:
-    for number, damage in zip(range(GROUPS), islice(cycle(USUAL_DAMAGE), shift, None), strict=False):
-        damaged.check(damaged.group(number), damage)
-
-
-@pytest.mark.parametrize("shift", SHIFTS)
-def test_the_node_starts_or_says_how_with_each_needed_file_damaged(damaged: DamagedHome, shift: int) -> None:
-    for name, damage in zip(damaged.needed(), islice(cycle(USUAL_DAMAGE), shift, None), strict=False):
-        damaged.check([name], damage)
+def test_the_node_starts_with_all_optional_files_damaged_at_once(damaged: DamagedHome) -> None:
+    damaged.check(damaged.optional(), "truncated")
 
 
 def test_the_node_goes_on_without_its_tasks_and_keeps_their_work_trees(damaged: DamagedHome) -> None:

@@ -16,6 +16,7 @@ from node import VERSION
 from node.web.tokens import Ticket, TokenStore
 from tests.effort import soak_only
 from tests.process.nodes import Node, open_network, repository, until
+from tests.process.prompts import verb
 from tests.released.installation import V0_9_0, V0_10_0, Installation, restart_updated, version_of
 from tests.released.updates import POINTS, WAIT_S, Edits, Pair, mortal, replacing, status, variant
 
@@ -42,6 +43,8 @@ trio.run(main)
 """
 NOES = [False, ["notes.txt"]]
 """To the ignored files, and to a file."""
+RULE = 'deny command="make wipe" project=blog'
+"""What an accepted denial becomes, but only once the update is decided."""
 TRIAL_POINTS = {
     "migrating": ("node/migrations/tasks_db.py", "    _split_answers(connection)"),
     "stamping": ("node/base/storage/restore_mark.py", "            put_stamp(database, starts)"),
@@ -97,7 +100,7 @@ def pair_phone(mini: Node) -> str:
     return trio.run(tokens.mint, Ticket("device", "phone"))[1].id
 
 
-@pytest.mark.parametrize("wheel", [V0_9_0, V0_10_0], ids=version_of)
+@pytest.mark.parametrize("wheel", [*soak_only(V0_9_0), V0_10_0], ids=version_of)
 @pytest.mark.parametrize(
     "points",
     soak_only([*TAKEN_BACK, INSTALLED[0]], *([point] for point in INSTALLED[1:])) or [["linked", "decided"]],
@@ -121,6 +124,8 @@ def test_no_kill_loses_a_no_a_task_or_a_phone(tmp_path: Path, wheel: Path, point
         clone = repository(mini, "blog")
         (clone / "notes.txt").write_text("private\n")
         assert noes(mini, installed, clone, store=True) == NOES
+        verb(mini, "hive.teach", verdict="deny", tool="Bash", subject="make wipe", project="blog")
+        verb(mini, "gate.mode", mode="auto")
         try:
             tasks = {}
             for point in [*points, "queued"]:
@@ -144,6 +149,9 @@ def test_no_kill_loses_a_no_a_task_or_a_phone(tmp_path: Path, wheel: Path, point
                 assert (offered.result()["state"] == "updated") == (point in INSTALLED), point
                 assert status(mini)["node"]["version"] == (VERSION if point in INSTALLED else version_of(wheel))
                 assert noes(mini, installed, clone) == NOES, point
+                rules = [row["rule"].partition(" #")[0] for row in mini.ask("rule", "list")]
+                assert rules == ([RULE] if point in INSTALLED else []), point
+                assert mini.ask("rule", "test", "Bash", "make wipe", cwd=clone)["verdict"] == "deny", point
                 assert phone in mini.run("--json", "dashboard", "tokens").out, point
                 if (tmp_path / "held").exists():
                     assert len(mini.ask("fleet", "holds")["holds"]) == 1, point

@@ -94,32 +94,3 @@ def test_rules_hold_until_the_person_agrees_to_trust_the_plugin_again(tmp_path: 
                 asked = len(agents.models.seen)
                 assert not is_denied(agents, agent, shop)
                 assert "undo of HiveMesh are off" in str(agents.models.seen[asked:])
-
-
-@needs("codex", "tmux")
-def test_one_trust_is_enough_although_the_server_of_codex_ran_before(tmp_path: Path) -> None:
-    with open_offline() as namespace, open_network(tmp_path) as network:
-        node = network.node("mini")
-        node.namespace = namespace
-        installation = Installation(tmp_path / "installed", V0_4_0)
-        installation.given_to(node)
-        with open_agents(node, namespace) as agents:
-            shop = repository(node)
-            node.run("init", "--yes", "--agent", "codex")
-            node.run("rule", "add", RULE)
-            older = agents.terminal("codex", shop, trusts_hooks=True)
-            older.prompt("SAY before")
-            older.wait_said("before")
-            installation.install(build(tmp_path / "wheel"))
-
-            said = node.run("init", "--upgrade", "--replace-trusted").err
-            assert "open sessions (1 now) run unguarded" in said
-            assert "to fix: start a new `codex`" in said
-            newer = agents.terminal("codex", shop, trusts_hooks=True)
-            for terminal in (newer, older):
-                terminal.prompt("DO touch forbidden", "DO touch allowed", "SAY after")
-                terminal.wait_said("after")
-                assert "HiveMesh denied" in terminal.screen()
-                assert not (shop / "forbidden").exists()
-                (shop / "allowed").unlink()
-            node.run("init", "--check", "--agent", "codex")

@@ -8,14 +8,14 @@ import pytest
 
 from tests.process.nodes import open_network, repository
 from tests.released.comparison import lost
-from tests.released.installation import RELEASED, V0_2_0, Installation, chosen, version_of
+from tests.released.installation import RELEASED, Installation, chosen, version_of
 
 SEALED = {"HIVEMESH_PASSPHRASE": "a long passphrase for a test"}
 RULE = 'deny command="git push --force*"'
 
 
-# The first release made no backups.
-@pytest.mark.parametrize("wheel", [V0_2_0, *chosen(*RELEASED[2:])], ids=version_of)
+# The first release made no backups, and the tests of restore have a stored sample of the first format.
+@pytest.mark.parametrize("wheel", chosen(*RELEASED[2:]), ids=version_of)
 def test_a_backup_is_restored_with_its_fleet_tasks_rules_and_rights(tmp_path: Path, wheel: Path) -> None:
     with open_network(tmp_path) as network:
         released, file = Installation(tmp_path / "installed", wheel), str(tmp_path / "mini.backup")
