@@ -9,7 +9,8 @@ from typing import Any
 import pytest
 
 from mesh.base.errors import MeshError
-from tests.fakes.ref_stores import store_of
+from tests.fakes.ref_stores import store_of, stored_refs
+from tests.fakes.trees import write
 from tests.features.fleet import open_network
 from tests.process.nodes import Node, git, repository, until
 from tests.process.terminals import ask
@@ -21,7 +22,10 @@ AGENT = {"CLAUDECODE": "1"}
 @pytest.fixture(scope="module")
 def fleet(tmp_path_factory: pytest.TempPathFactory) -> Iterator[list[Node]]:
     with open_network(tmp_path_factory.mktemp("jobs")) as network:
-        yield network.mesh("laptop", "mini")
+        nodes = network.mesh("laptop", "mini", options=())
+        for node in nodes:  # An option of `up` could not be changed by a test.
+            node.ask("config", "set", "runs", "mine", "--yes")
+        yield nodes
 
 
 def step(name: str, run: str, **more: object) -> dict[str, object]:
@@ -151,3 +155,67 @@ def test_the_steps_of_a_given_job_avoid_the_machine_that_gave_it(fleet: list[Nod
     laptop, _ = fleet
     job = start(laptop, repository(laptop, "avoided"), step("one", "true"), step("two", "true"), on="mini")
     assert [one["name"] for one in ask(laptop, "job.follow", job=job)["steps"]] == ["mini", "mini"]
+
+
+def seen(node: Node, folder: Path) -> list[str]:
+    """Return all that a person sees of their repository."""
+    lines = ("for-each-ref", "worktree list", "status --porcelain --ignored", "diff", "diff --cached")
+    return [git(node, folder, *line.split()) for line in lines]
+
+
+def test_the_persons_work_is_untouched_until_accept_and_is_not_committed_by_it(fleet: list[Node]) -> None:
+    laptop, _ = fleet
+    folder = repository(laptop, "untouched")
+    write(folder, {"a.txt": "PRIVATE staged\n", "notes": "PRIVATE\n"})
+    git(laptop, folder, "add", "a.txt")
+    before = seen(laptop, folder)
+
+    job = start(laptop, folder, step("one", "echo 1 > one.txt", on="laptop"))
+    assert ask(laptop, "job.follow", job=job)["state"] == "ready"
+    assert seen(laptop, folder) == before
+
+    assert laptop.run("job", "accept", job).out.startswith("accepted: 1 file into main, commit ")
+    assert ((folder / "one.txt").read_text(), seen(laptop, folder)[2:]) == ("1\n", before[2:])
+    assert "PRIVATE" not in git(laptop, folder, "log", "-p", "-m")
+
+
+def test_a_file_that_runs_later_is_applied_only_after_a_yes(fleet: list[Node]) -> None:
+    laptop, _ = fleet
+    folder = repository(laptop, "later")
+    job = start(laptop, folder, step("make", "echo all: > Makefile", on="laptop"))
+    ask(laptop, "job.follow", job=job)
+    assert "+all:" in ask(laptop, "job.diff", job=job, step="make")["diff"]
+    assert "Makefile" in laptop.fault("job", "apply", job, code=5)["message"]
+    assert not (folder / "Makefile").exists()
+
+    assert laptop.ask("job", "apply", job, "--yes-executes")["runs_later"] == ["Makefile"]
+    assert git(laptop, folder, "status", "--porcelain").split() == ["??", "Makefile"]
+    assert job not in [one["id"] for one in ask(laptop, "ready")]
+
+
+def test_the_worker_of_a_step_is_watched_and_steered_only_through_its_job(fleet: list[Node], tmp_path: Path) -> None:
+    laptop, _ = fleet
+    gate = tmp_path / "gate"
+    job = start(laptop, repository(laptop, "watched"), step("one", f"echo $((6 * 7)); {waits_for(gate)}; false"))
+    try:
+        task = until("it runs", lambda: starts(gate) and ask(laptop, "job.show", job=job)["steps"][0]["task"])
+        assert f"{job[:12]}/one" in laptop.run("task", "list").out
+        until("its output is shown", lambda: "42" in laptop.run("logs", task).out)
+        assert "job retry" in laptop.fault("task", "retry", task, code=5)["hint"]
+    finally:
+        gate.touch()
+    assert "needs you" in laptop.run("wait", job, code=5).err
+    ask(laptop, "job.cancel", job=job)
+
+
+def test_a_job_that_the_other_machine_refuses_leaves_nothing_behind(fleet: list[Node]) -> None:
+    laptop, mini = fleet
+    folder = repository(laptop, "unwanted")
+    mini.ask("config", "set", "runs", "off")
+    try:
+        with pytest.raises(MeshError, match="runs no tasks"):
+            start(laptop, folder, step("one", "true"), on="mini")
+    finally:
+        mini.ask("config", "set", "runs", "mine", "--yes")
+    assert "unwanted" not in [row["project"] for row in ask(laptop, "job.list")["jobs"]]
+    assert stored_refs(laptop.home, folder) == []

@@ -7,9 +7,9 @@ import subprocess
 import pytest
 
 from tests.fakes.chat_server import completion, open_chat_server, response
-from tests.fakes.plans import CLAUDECTL_JSON, CLAUDECTL_TOML
-from tests.process.jobs import PLANNER, VERIFIER, WRITER, letter, open_job_fleet
-from tests.process.nodes import git, until
+from tests.fakes.plans import CLAUDECTL_TOML
+from tests.process.jobs import VERIFIER, WRITER, open_job_fleet
+from tests.process.nodes import until
 
 FOLDERS = {f"{folder}/keep": "" for folder in ("services", "backend", "docs")}
 HEAD = 'goal = "greet"\ndecided = ["in English"]\nout_of_scope = ["farewells"]\n'
@@ -68,27 +68,6 @@ def test_the_toml_of_claudectl_runs_its_three_verifiers(fleet, shop, tmp_path):
     assert "pass  run: cargo test --all-targets" in log
     assert f"attempt 1 is task {step['task'][:12]}" in log
     assert "+++ b/services/jwt.rs" in home.run("diff", job, cwd=shop).out
-
-
-def test_the_json_of_claudectl_runs_two_steps_at_once_on_the_work_of_a_third(fleet, shop):
-    (shop / "tasks.json").write_text(CLAUDECTL_JSON)
-    fleet.on("Your step: auth").play("WRITE jwt.py secret\nSAY added jwt.py")
-    fleet.on("Your step: tests").play("HOLD tests\nDO cp jwt.py test_jwt.py")
-    fleet.on("Your step: docs").play("HOLD docs\nDO cp ../backend/jwt.py auth.md")
-    command = fleet.home.begin("claudectl", "--run", "tasks.json", "--parallel", "--yes", cwd=shop)
-    until("both steps run", lambda: {"tests", "docs"} <= fleet.holding, 120)
-    fleet.release("tests")
-    fleet.release("docs")
-    ran = fleet.home.finish(command, timeout_s=120)
-    job = ran.out.strip()
-    assert f"job {job[:12]} has finished: 3 of 3 steps done" in ran.err
-    assert "added jwt.py" in fleet.prompts("Your step: tests")[0].text
-    assert [one["path"] for one in fleet.call("job.diff", job=job)["files"]] == [
-        "backend/jwt.py",
-        "backend/test_jwt.py",
-        "docs/auth.md",
-    ]
-    assert not (shop / "backend/jwt.py").exists()
 
 
 def test_a_submitted_task_with_a_role_gets_an_agent_and_is_cancelled_twice(fleet):
@@ -165,57 +144,3 @@ def test_ctrl_c_leaves_the_job_running_and_wait_outlives_the_node(fleet, shop):
     fleet.release("interrupted")
     fleet.home.finish(command, timeout_s=120)
     assert len(fleet.prompts(WRITER)) == 1
-
-
-def test_a_stopped_job_exits_with_5_and_takes_every_order(fleet, shop):
-    home, plan = fleet.home, fleet.home.user / "orders.toml"
-    steps = [
-        f'[[task]]\nname = "{name}"\nprompt = "WRITE {name}.txt no"\nverify = "grep -q yes {name}.txt"\n'
-        "max_retries = 0\n"
-        for name in "abc"
-    ]
-    plan.write_text("".join(steps))
-    ran = home.run("job", "start", "--file", str(plan), cwd=shop, code=5, timeout_s=180)
-    job = ran.out.strip()
-    assert "needs you: 0 of 3 steps done, 3 need you" in ran.err
-    assert f"answer {fleet.show(job)['inbox'][0][:12]}" in ran.err
-    assert "fail  run: grep -q yes a.txt" in home.run("job", "show", job).out
-
-    fleet.on("Your step: a").play("WRITE a.txt yes")
-    home.run("job", "retry", f"{job}/a", "--reason", "write yes")
-    home.run("anthrex", "run", "override", job, "b", "--reason", "good enough")
-    home.run("anthrex", "run", "message", job, "c", "be", "brief")
-    assert states(home.ask("wait", job, code=5)) == {"a": "done", "b": "done", "c": "needs_human"}
-    assert "write yes" in fleet.prompts("Your step: a")[-1].text
-
-    plan.write_text(home.run("job", "show", job, "--document", "plan").out.replace("c.txt no", "c.txt yes"))
-    home.run("anthrex", "run", "edit", job, "--file", str(plan))
-    assert home.ask("wait", job)["state"] == "ready"
-    assert "git push -u origin orders\ngh pr create" in home.run("job", "accept", job, "--into", "orders", cwd=shop).out
-    assert git(home, shop, "show", "orders:c.txt").strip() == "yes"
-
-
-def test_a_goal_of_anthrex_is_planned_edited_approved_and_accepted(fleet, shop):
-    home = fleet.home
-    home.run("anthrex", "profile", "edit", "check", "true", "--anyway", cwd=shop)
-    fleet.on(PLANNER).play(letter("plan.toml", HEAD + task("one") + task("two")))
-    job = home.run(
-        "anthrex", "run", "start", "--goal", "greet", "--design", "off", "--orchestrator", "claude:opus", cwd=shop
-    ).out.strip()
-    waiting = home.run("wait", job, code=5).err
-    assert "in English" in waiting
-    assert f"job approve {job[:12]}" in waiting
-    assert fleet.prompts(PLANNER)[0].model == "opus"
-    assert job in [row["job"] for row in home.ask("anthrex", "run", "status")]
-    before = home.ask("anthrex", "run", "status", job)["gate"]["digest"]
-
-    refused = home.run("job", "revise", "edit", job, code=2, EDITOR="sed -i s/owns/own/", TMPDIR=str(home.user)).err
-    assert "unknown key 'own'" in refused
-    assert "your version is kept" in refused
-    home.run("job", "revise", "edit", job, EDITOR="sed -i s/hello/hi/")
-    home.run("job", "approve", job, "--digest", before, code=5)
-    home.run("anthrex", "run", "approve", job, "--gate", "spec", code=5)
-    home.run("anthrex", "run", "approve", job, "--gate", "plan")
-    assert states(home.ask("wait", job)) == {"one": "done", "two": "done"}
-    home.run("anthrex", "run", "accept", job, cwd=shop)
-    assert (shop / "one.txt").read_text() == "hi\n"

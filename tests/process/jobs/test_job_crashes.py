@@ -1,4 +1,4 @@
-"""One job under kill -9 of its home and of its executors; ``-s`` prints what happened at each point."""
+"""A job under kill -9 of its executor, and the helpers with which ``tests/soak/jobs`` kills nodes at every event."""
 
 from __future__ import annotations
 
@@ -14,9 +14,8 @@ import pytest
 
 from mesh.base.errors import MeshError
 from node.tasks.launcher.executor_handle import read_executor_process
-from tests.effort import soak_only
 from tests.fakes.ref_stores import stored_refs
-from tests.process.jobs import KINDS, WRITER, Fleet, of_kind, open_job_fleet
+from tests.process.jobs import WRITER, Fleet, of_kind, open_job_fleet
 from tests.process.nodes import Node, git, until
 
 FAULTS = str(Path(__file__).parents[1] / "job_faults.py")
@@ -40,8 +39,6 @@ PLAN: dict[str, Any] = {
         {"name": "side", "run": "echo 3 > side.txt", "on": "laptop"},
     ]
 }
-SHORT_PLAN = {"steps": [PLAN["steps"][1] | {"after": []}, PLAN["steps"][2]]}
-"""Without the first step, whose kinds of events the second has too."""
 ENDS = {"one": ("1", 1), "two": ("right", 2), "side": ("3", 1)}
 """The text that each step leaves in its file, and its attempts."""
 WORDS = "mend it\nWRITE two.txt right"
@@ -121,22 +118,6 @@ def check_end(
     assert [(step["state"], step["attempt"]) for step in shown["steps"]] == [("done", n) for _, n in ends.values()]
     assert list(sent.values()) == [1] * sum(ends[step["name"]][1] for step in plan["steps"] if "prompt" in step)
     assert len(points) >= points_min
-
-
-@pytest.mark.parametrize("shared", soak_only(*KINDS) or ["light"], indirect=True)
-@pytest.mark.parametrize(("moment", "number"), [("after", 1), *soak_only(("before", 2))])
-def test_the_home_is_killed_at_every_event(fleet: Fleet, tmp_path: Path, moment: str, number: int) -> None:
-    """Each life of the node commits one event, so the next kill meets the next."""
-    top, log, home = fleet.repository(moment), tmp_path / "log", fleet.home
-    restart(home, log, "jobs", "after", 1)
-    assert home.first_line()
-    until("all are linked", lambda: home.sees(*fleet.nodes[1:]))
-    with pytest.raises((MeshError, OSError)):
-        fleet.call("job.start", cwd=str(top), plan=SHORT_PLAN)
-    home.end(None)
-    shown = drive(fleet, top, job_in(fleet, top), lambda: is_dead(home) and restart(home, log, "jobs", moment, number))
-    restart(home)
-    check_end(fleet, top, shown, log, "home", 18, SHORT_PLAN)
 
 
 @pytest.mark.parametrize("shared", ["light"], indirect=True)

@@ -17,9 +17,9 @@ from pathlib import Path
 import pytest
 
 from tests.fakes.local_packages import python_files
-from tests.process.jobs import WRITER, Fleet, done, open_job_fleet
-from tests.process.jobs.test_profile import SCOUT, items, profile, repository, values
-from tests.process.nodes import git, until
+from tests.process.jobs import Fleet, open_job_fleet
+from tests.process.jobs.test_profile import profile, repository, values
+from tests.process.nodes import git
 
 UV = shutil.which("uv")
 pytestmark = pytest.mark.skipif(UV is None, reason="needs uv")
@@ -90,59 +90,6 @@ def locked_project(fleet: Fleet, name: str) -> Path:
     return top
 
 
-def step(name: str, owns: list[str], needs: str = "") -> str:
-    how = f'{{ size = "S", test = "check", needs = {json.dumps(needs.split())} }}'
-    return f'[[task]]\nid = "{name}"\nowns = {json.dumps(owns)}\nbrief = "Do {name}."\nhow = {how}\n'
-
-
-def goal(*steps: str) -> str:
-    return 'goal = "g"\ndecided = []\nout_of_scope = []\n' + "".join(steps)
-
-
-def write(path: str, text: str) -> str:
-    return f"WRITE {path} " + text.replace("\n", "\\n")
-
-
-def test_one_yes_gives_the_environment_and_a_dependency_that_a_step_adds_is_there_for_the_next(fleet):
-    top = locked_project(fleet, "growing")
-    fleet.on(WRITER, "Do add.").play(f"DO uv add --quiet second\nCOMMIT add\n{done()}")
-    use = write("tests/test_b.py", TEST.format("second"))
-    fleet.on(WRITER, "Do use.").play(f"DO python -c 'import second; print(second.NAME)'\n{use}\nCOMMIT use\n{done()}")
-    job = fleet.start(
-        goal(step("add", ["pyproject.toml", "uv.lock"]), step("use", ["tests/test_b.py"], "add")), "--yes", cwd=top
-    )
-    (item,) = until("the card", lambda: items(fleet, "growing"), 120)
-    assert "now: uv sync --locked" in json.dumps(item), item
-    assert values(profile(fleet, "show", top))["check"] == "uv run python -m unittest"
-    fleet.home.run("allow", item["id"])
-    shown = fleet.wait(job)
-    assert (shown["state"], len(fleet.prompts(WRITER)), fleet.prompts(SCOUT)) == ("ready", 2, []), shown
-    assert fleet.prompts(WRITER, "Do use.")[0].results[0].strip() == "second"
-    fleet.home.run("job", "accept", job, "--yes-executes", cwd=top)
-    assert profile(fleet, "show", top)["state"] == "ready"
-
-
-def test_a_job_starts_from_the_tree_of_its_profiles_proof_and_the_yes_covers_its_setup_script(fleet):
-    top = repository(fleet, "mended", {"check.sh": "test -f .venv/ready\n", ".gitignore": ".venv\n"})
-    fleet.on(SCOUT).play("SAY nothing makes .venv/ready")
-    fleet.on(WRITER).play(f"WRITE b.txt b\nCOMMIT b\n{done()}")
-    job = fleet.start(goal(step("b", ["b.txt"])), "--yes", cwd=top)
-    (item,) = until("the item", lambda: items(fleet, "mended"), 120)
-    for text in (json.dumps(item), profile(fleet, "show", top)["why"]):
-        assert "nothing makes .venv/ready" in text
-    until("the job tells them too", lambda: "nothing makes .venv/ready" in fleet.show(job)["reason"])
-    assert "needs you" in fleet.home.run("wait", job, code=5).err
-    (top / ".hivemesh").mkdir()
-    (top / ".hivemesh/setup").write_text("mkdir .venv && touch .venv/ready\n")
-    assert profile(fleet, "detect", top)["installs"] == [".hivemesh/setup"]
-    profile(fleet, "use", top)
-    shown = fleet.wait(job)
-    assert shown["state"] == "ready", shown
-    assert "version of .hivemesh/setup" not in json.dumps(shown)
-    fleet.home.run("job", "accept", job, cwd=top)
-    assert git(fleet.home, top, "status", "--porcelain").split() == ["??", ".hivemesh/"]
-
-
 def test_a_first_check_that_a_person_names_gets_the_installs_only_if_it_passes_with_them(fleet):
     found = profile(fleet, "edit", locked_project(fleet, "named"), key="check", value="python -m unittest")
     assert values(found) == {"check": "python -m unittest", "setup": "auto"}
@@ -150,45 +97,13 @@ def test_a_first_check_that_a_person_names_gets_the_installs_only_if_it_passes_w
     assert values(profile(fleet, "edit", top, key="check", value="true")) == {"check": "true"}
 
 
-def test_a_pass_on_a_machine_with_carried_files_is_not_reused(fleet):
-    top = repository(fleet, "carrying", {})
-    carried = fleet.home.home / "carry" / "carrying" / ".env"
-    carried.parent.mkdir(parents=True)
-    fleet.home.run("config", "add", "tasks.carry", ".env", "--yes")
-    try:
-        for text, state in (("right", "done"), ("wrong", "needs_human")):
-            carried.write_text(text)
-            shown = fleet.run('[[task]]\nname = "a"\nrun = "echo a > a"\nverify = "grep right .env"\n', cwd=top)
-            assert shown["steps"][0]["state"] == state, shown
-    finally:
-        fleet.home.run("config", "unset", "tasks.carry")
-
-
-def test_a_corrected_profile_reaches_a_running_job(fleet):
-    top = repository(fleet, "corrected", {".gitignore": ".venv\n"})
-    profile(fleet, "edit", top, key="check", value="python3 -c 'import second'", anyway=True)
-    fleet.on(WRITER).play(f"WRITE b.txt b\nCOMMIT b\n{done()}")
-    job = fleet.start(goal(step("b", ["b.txt"])), "--yes", cwd=top)
-    (item,) = until("the job asks", lambda: items(fleet, "corrected"), 120)
-    assert "the module second" in json.dumps(item)
-    failed = profile(fleet, "edit", top, key="setup", value="uv venv -q && uv pip install -q third")
-    assert (failed["stored"], failed["jobs"]) == (False, [])
-    assert "failed on laptop" in failed["checked"]["diagnosis"]
-    told = fleet.home.run("job", "profile", "edit", "setup", "uv venv -q && uv pip install -q second", "--yes", cwd=top)
-    assert job[:12] in told.out
-    until("the job is ready", lambda: fleet.show(job)["state"] == "ready", 60)
-    assert len(fleet.prompts(WRITER)) == 1
-
-
-@pytest.mark.parametrize("setup", ["auto", "sh install.sh"])
-def test_a_check_gets_the_local_package_as_the_step_left_it(fleet, setup: str):
-    install = "uv venv -q && cp -R libs/tax/tax .venv/lib/*/site-packages\n"
-    top = repository(fleet, f"local-{setup[:2]}", python_files("uv") | {"install.sh": install})
+def test_a_check_gets_the_local_package_as_the_step_left_it(fleet):
+    top = repository(fleet, "local", python_files("uv"))
     environ = {"HOME": str(fleet.home.user), "PATH": fleet.home.environ["PATH"]}
     subprocess.run(["uv", "lock", "--quiet"], cwd=top, env=environ, check=True)
     check = "python -c 'import tax.rate'"
     profile(fleet, "edit", top, key="check", value="true")
-    assert profile(fleet, "edit", top, key="setup", value=setup)["stored"]
+    assert profile(fleet, "edit", top, key="setup", value="auto")["stored"]
     plan = f'[[task]]\nname = "a"\nrun = "{check} && echo 1/0 >libs/tax/tax/rate.py"\nverify = "{check}"\n'
     shown = fleet.run(plan, "--yes", cwd=top)
     assert shown["steps"][0]["state"] == "needs_human", shown

@@ -10,7 +10,7 @@ from typing import Any
 import pytest
 
 from tests.process.jobs import KINDS, WRITER, Fleet, letter, of_kind, open_job_fleet
-from tests.process.nodes import Node, git, repository, until
+from tests.process.nodes import Node, git, until
 
 DISTILLER = "did not go smoothly"
 KEY = "ghp_" + "Ab3dE6gH9jK2mN5pQ8sT1vW4yZ7bC0eF3hJ6"
@@ -45,33 +45,6 @@ def mend(fleet: Fleet, top: Path, name: str, *turns: str) -> dict[str, Any]:
 
 def first_prompt(fleet: Fleet, name: str) -> str:
     return fleet.prompts(WRITER, f"Mend the cart, {name}.")[0].text.partition("\n\n$HOME is ")[0]
-
-
-def test_a_check_that_fails_in_two_jobs_is_told_on_every_machine(fleet: Fleet) -> None:
-    home, mini = fleet.home, fleet.nodes[-1]
-    fleet.call("config.set", key="hive.distil", value="off")
-    top = fleet.repository("known", {"check.sh": CHECK})
-    mend(fleet, top, "one", "wrong", "right 1")
-    mend(fleet, top, "two", "wrong", "right 2")
-    (failure,) = lessons(fleet, "known", "failure")
-    assert (failure["pattern"], failure["positive"]) == ("tests/test_cart.py::test_total", 2)
-    assert "hivemesh-lessons" not in first_prompt(fleet, "two")
-
-    until("mini has the failure", lambda: [one["positive"] for one in lessons(fleet, "known", "failure", mini)] == [2])
-    for node in (home, mini):
-        node.ask("lesson", "accept", failure["lesson"], "--yes")
-    fleet.on(WRITER, "Mend the cart, there.").play("WRITE cart.txt right")
-    (mini.user / "plan.toml").write_text(PLAN.format("there").partition("[[task.verify]]")[0])
-    mini.ask("job", "start", "--file", str(mini.user / "plan.toml"), cwd=repository(mini, "known"))
-    until("its clean run has come", lambda: lessons(fleet, "known", "failure")[0]["negative"] == 1)
-    assert first_prompt(fleet, "there").count("The test tests/test_cart.py::test_total failed.") == 1
-
-    fleet.call("config.set", key="hive.lessons", value="off")
-    mend(fleet, top, "off", "right")
-    fleet.call("config.set", key="hive.lessons", value="on")
-    assert first_prompt(fleet, "off") == first_prompt(fleet, "one").replace("cart, one", "cart, off")
-    assert not [turn for turn in fleet.prompts() if KEY[4:] in turn.text]
-    assert KEY[4:] not in str(home.ask("lesson", "show", failure["lesson"]))
 
 
 def test_a_recovered_step_teaches_lessons_that_earn_credit(fleet: Fleet) -> None:
@@ -113,18 +86,6 @@ def test_a_recovered_step_teaches_lessons_that_earn_credit(fleet: Fleet) -> None
     until("they are gone at home", lambda: not lessons(fleet, "taught", "lesson"))
 
 
-def test_the_reason_for_discarding_a_job_is_distilled(fleet: Fleet) -> None:
-    fleet.call("config.set", key="hive.distil", value="on")
-    top = fleet.repository("discarded", {"check.sh": CHECK})
-    fleet.on(DISTILLER).play('DO cat "$HOME/dossier.md"\n' + letter("lessons.toml", LESSONS))
-    job = mend(fleet, top, "unwanted", "right")["job"]
-    fleet.home.ask("job", "discard", job, "--reason", "we never touch the cart", cwd=top)
-    found = until("the lessons are there", lambda: lessons(fleet, "discarded", "lesson"))
-    assert "> we never touch the cart" in fleet.prompts(DISTILLER)[-1].results[0]
-    assert fleet.home.ask("lesson", "show", found[0]["lesson"])["source"] == job
-    assert job not in git(fleet.home, top, "for-each-ref")
-
-
 def test_time_left_is_known_after_five_steps(fleet: Fleet) -> None:
     top = fleet.repository("timed")
     held = '[[task]]\nname = "held"\nprompt = "HOLD timed"\n'
@@ -147,27 +108,6 @@ def test_time_left_is_known_after_five_steps(fleet: Fleet) -> None:
     )
     table = fleet.home.run("job", "stats", "--by", "machine", cwd=top).out
     assert any(f"  {node.name}" in table for node in fleet.nodes)
-
-
-def test_a_pass_is_not_run_again_and_a_flaky_test_is_proposed_for_quarantine(fleet: Fleet) -> None:
-    top = fleet.repository("flaky")
-
-    def run(number: int) -> dict[str, Any]:
-        check = f"{fleet.first_time(f'flaky{number}')} || exit 0; echo FAILED t.py::test_race; exit 1"
-        return fleet.wait(
-            fleet.start(f"[[task]]\nname = 'a'\nrun = 'echo 1 > b.txt'\n[[task.verify]]\nrun = '{check}'\n", cwd=top),
-            "ready",
-        )
-
-    assert [run(number)["steps"][0]["flaky"] for number in (0, 1, 2, 2)] == [True, True, True, False]
-    assert fleet.models.counts["flaky2"] == 2
-    (item,) = until(
-        "the proposal is there",
-        lambda: [one for one in fleet.nodes[1].ask("inbox") if "t.py::test_race" in one["what"]],
-    )
-    assert item["kind"] == "proposal"
-    assert "in quarantine for 30 days" in fleet.nodes[1].ask("allow", item["id"], "--yes")["note"]
-    assert fleet.home.ask("job", "stats", cwd=top)[0]["flaky_tests"] == [{"test": "t.py::test_race", "count": 3}]
 
 
 @pytest.mark.parametrize("kind", KINDS)

@@ -1,10 +1,9 @@
-"""Real nodes: jobs in their store, in the inbox, and seen and steered from other machines. The steps are commands."""
+"""Real nodes: jobs across restarts, copies, damage and backups of their home, and under a limit."""
 
 from __future__ import annotations
 
 import shutil
 import sqlite3
-from collections.abc import Iterator
 from contextlib import closing
 from pathlib import Path
 
@@ -13,80 +12,14 @@ import pytest
 from mesh.base.errors import MeshError
 from tests.fakes.webhook import open_webhook
 from tests.features.jobs.test_job_service import item_of, reaches, start, starts, step, waits_for
-from tests.process.jobs import PLANNER, WRITER, letter, open_job_fleet
+from tests.process.jobs import open_job_fleet
 from tests.process.machines.test_backup import SEALED
 from tests.process.nodes import Node, git, open_network, repository, until
 from tests.process.terminals import ask
 
 
-@pytest.fixture(scope="module")
-def fleet(tmp_path_factory: pytest.TempPathFactory) -> Iterator[list[Node]]:
-    with open_network(tmp_path_factory.mktemp("jobs")) as network:
-        yield network.mesh("laptop", "mini")
-
-
 def events(node: Node, job: str) -> list[str]:
     return [row["event"] for row in node.lines("self", "events") if row.get("job") == job]
-
-
-def test_a_given_job_goes_on_while_the_first_machine_sleeps_and_obeys_the_policy(tmp_path: Path) -> None:
-    with open_network(tmp_path) as network:
-        laptop, mini = network.mesh("laptop", "mini", options=())
-        folder, gate = repository(laptop), tmp_path / "gate"
-        steps = step("one", waits_for(gate), on="mini"), step("two", "cp out.txt two.txt", after=["one"], on="mini")
-        mini.ask("config", "set", "runs", "off")
-        with pytest.raises(MeshError, match="runs no tasks"):
-            start(laptop, folder, *steps, on="mini")
-        assert (ask(laptop, "job.list")["jobs"], "hivemesh" in git(laptop, folder, "for-each-ref")) == ([], False)
-        mini.ask("config", "set", "runs", "ask")
-        refused, job = (start(laptop, folder, *steps, on="mini") for _ in range(2))
-        assert ask(laptop, "job.follow", job=job)["needs_person"]
-        assert laptop.fault("allow", item_of(laptop, job)["id"], code=5)["reason"] == "requester"
-        mini.ask("deny", item_of(mini, refused)["id"])
-        assert (reaches(laptop, refused, "failed")["name"], starts(gate)) == ("mini", 0)
-        laptop.end()
-        mini.ask("allow", item_of(mini, job)["id"])
-        gate.touch()
-        reaches(mini, job, "ready")
-        mini.end()
-        laptop.up(listen=laptop.facts["listen"][0])
-        assert ask(laptop, "job.list")["unreachable"] == ["mini"]
-        assert "mini" in laptop.fault("job", "show", job, code=4)["message"]
-        mini.up()
-        until("they are linked", lambda: laptop.sees(mini))
-        laptop.ask("job", "accept", job, cwd=folder)
-        assert ((folder / "two.txt").read_text(), starts(gate)) == ("done\n", 1)
-
-
-def test_an_agent_starts_one_limited_job_in_its_own_project_and_steers_none(fleet: list[Node], tmp_path: Path) -> None:
-    laptop, _ = fleet
-    own, other, gate = repository(laptop, "own"), repository(laptop, "other"), tmp_path / "gate"
-    persons = start(laptop, other, step("one", waits_for(gate)))
-    (tmp_path / "tasks.toml").write_text('[[task]]\nname = "one"\nrun = "true"\n')
-    script = tmp_path / "claude"
-    shutil.copy(shutil.which("sh") or "", script)
-    run = " ".join(laptop.words("--json", "job"))
-    lines = [
-        f"(cd {other}; {run} start --file {tmp_path}/tasks.toml --detach)",
-        f"{run} start --file {tmp_path}/tasks.toml --detach --yes",
-        f"{run} start --file {tmp_path}/tasks.toml --detach --budget-usd 99",
-        f"{run} start --file {tmp_path}/tasks.toml --detach",
-        *(f"{run} {verb} {persons}" for verb in ("show", "cancel", "approve", "accept", "discard", "retry")),
-    ]
-    laptop.prefix, laptop.program, program = (
-        [],
-        (str(script), "-c", "; ".join(f"{line} >/dev/null 2>&1; echo $?" for line in lines)),
-        laptop.program,
-    )
-    try:
-        codes = laptop.run(cwd=own).out.split()
-    finally:
-        laptop.program = program
-        gate.touch()
-    assert codes == ["5", "5", "0", *["5"] * 7]
-    (row,) = (row for row in ask(laptop, "job.list")["jobs"] if row["project"] == "own")
-    assert row["budget_usd"] == 8
-    ask(laptop, "job.cancel", job=row["job"])
 
 
 def test_a_restart_keeps_the_item_and_a_copy_of_the_home_runs_nothing(tmp_path: Path) -> None:
@@ -149,69 +82,17 @@ def test_a_damaged_or_newer_row_stops_only_its_job_and_old_jobs_go_with_their_re
         assert ask(laptop, "job.cancel", job=damaged)["state"] == "cancelled"
 
 
-def test_a_shared_limit_that_is_not_reached_holds_no_job(tmp_path: Path) -> None:
-    with open_job_fleet(tmp_path, settings='rules = ["limit usd=20 per=day then=pause"]') as fleet:
-        checked = {
-            "name": "a",
-            "prompt": "HOLD a",
-            "agent": "claude",
-            "verify": [{"kind": "agent", "text": "Is it right?"}],
-        }
-        job = start(fleet.home, fleet.shop, checked)
-        until("the job works", lambda: "a" in fleet.holding)
-        assert fleet.show(job)["reserved_usd"] == 0
-        fleet.wait(start(fleet.home, fleet.shop, {"name": "other", "prompt": "COST 0.05", "agent": "claude"}))
-        until("the other agent is counted", lambda: fleet.home.ask("spend")["total_usd"] >= 0.05)
-        fleet.release("a")
-        assert fleet.wait(job)["state"] == "ready"
-
-
-@pytest.mark.parametrize("per", ["day", "project"])
-def test_a_reached_limit_holds_a_job_until_its_item_is_allowed(tmp_path: Path, per: str) -> None:
-    with open_job_fleet(tmp_path, settings=f'rules = ["limit usd=1 per={per} then=pause"]') as fleet:
+def test_a_reached_limit_holds_a_job_until_its_item_is_allowed(tmp_path: Path) -> None:
+    with open_job_fleet(tmp_path, settings='rules = ["limit usd=1 per=project then=pause"]') as fleet:
         fleet.wait(start(fleet.home, fleet.shop, {"name": "other", "prompt": "COST 1.5", "agent": "claude"}))
         until("the limit is reached", lambda: fleet.home.ask("spend")["total_usd"] >= 1.5)
         job = start(fleet.home, fleet.shop, {"name": "a", "prompt": "SAY done", "agent": "claude"})
-        assert f"`limit usd=1 per={per} then=pause` is reached" in fleet.wait(job, "held")["reason"]
+        assert "`limit usd=1 per=project then=pause` is reached" in fleet.wait(job, "held")["reason"]
         assert "is reached" in fleet.home.fault("job", "resume", job, code=5)["message"]
         fleet.wait(start(fleet.home, fleet.shop, step("free", "true")), "ready")
         [item] = until("the limit asks", lambda: ask(fleet.home, "inbox"))
         fleet.home.ask("allow", item["id"])
         fleet.wait(job, "ready")
-
-
-def test_a_gate_is_opened_by_allow_or_approve_from_the_machines_that_may_answer(tmp_path: Path) -> None:
-    steps = "".join(
-        f'[[task]]\nid = "{name}"\nowns = ["{name}.txt"]\nbrief = "WRITE {name}.txt x\\n{"and so on " * 400}"\n'
-        f'how = {{ test = "none" }}\n'
-        for name in ("b", "c")
-    )
-    with open_job_fleet(tmp_path, nodes=2) as fleet:
-        laptop, mini = fleet.nodes
-        fleet.on(PLANNER).play(letter("plan.toml", f'goal = "two files"\ndecided = []\nout_of_scope = []\n{steps}'))
-        fleet.on(WRITER).play("HOLD writers")
-        laptop.ask("job", "profile", "edit", "check", "true", "--anyway", cwd=fleet.shop)
-        allowed, approved = (
-            laptop.ask("job", "start", "two files", "--detach", cwd=fleet.shop)["job"] for _ in range(2)
-        )
-        items = [fleet.wait(job)["inbox"][0] for job in (allowed, approved)]
-        until("both are listed there", lambda: len(ask(mini, "inbox")) == 2)
-        laptop.ask("config", "add", "answer_from", "laptop")
-        assert mini.fault("job", "approve", approved, code=5)["reason"] == "not_named"
-        assert mini.fault("deny", items[0], code=5)["reason"] == "not_named"
-        laptop.ask("config", "add", "answer_from", "mini")
-        (item,) = mini.ask("inbox", "show", items[0])
-        assert (item["kind"], item["complete"], item["options"][0], "c.txt" in item["command"]) == (
-            "gate",
-            True,
-            "approve",
-            True,
-        )
-        mini.ask("allow", items[0])
-        mini.ask("job", "approve", approved)
-        until("no item is left", lambda: not ask(mini, "inbox"))
-        assert [fleet.wait(job, "running")["gate"] for job in (allowed, approved)] == [None, None]
-        until("both are being written", lambda: all(fleet.show(job)["steps"][0]["task"] for job in (allowed, approved)))
 
 
 def test_an_unwatched_end_is_a_notice_and_a_restored_backup_does_not_run_the_job_again(tmp_path: Path) -> None:

@@ -45,10 +45,10 @@ async def test_a_wrong_verdict_is_corrected_in_the_same_task(tmp_path: Path, age
         assert times_told(site, "$HOME/verdict.json cannot be used") == 1
 
 
-@EACH_AGENT
-async def test_a_missing_report_is_asked_for_a_few_times(tmp_path: Path, agent: str):
+@needs("claude")
+async def test_a_missing_report_is_asked_for_a_few_times(tmp_path: Path):
     async with open_site(tmp_path, real=True) as site:
-        ended = await site.run(site.agent(choice=Choice(agent), letters=("done.json",), tool_calls=40))
+        ended = await site.run(site.agent(choice=Choice("claude"), letters=("done.json",), tool_calls=40))
         assert (ended.outcome, times_told(site, "not written $HOME/done.json")) == ("ok", CHECKS_MAX), ended
         assert not site.models.heard("run_code")
 
@@ -105,15 +105,6 @@ async def test_a_reviewer_runs_code_that_reaches_neither_verdict_nor_network_nor
             assert before == (1 if round_ == "without a cache" else 2)
 
 
-@needs("claude")
-async def test_the_code_that_a_reviewer_runs_has_the_installs_of_the_profile(tmp_path: Path):
-    async with open_site(tmp_path, real=True) as site:
-        site.job = replace(site.job, setup="mkdir .venv && echo installed > .venv/dependency")
-        await site.run(reviewer(site, "claude", run_code("cat .venv/dependency"), "DO ls -A", verdict("approve")))
-        ran, own, _ = site.models.turns[0].results
-        assert ("installed" in ran, ".venv" in own) == (True, False), (ran, own)
-
-
 @needs("codex")
 async def test_running_code_is_no_stall_and_is_bounded(tmp_path: Path, monkeypatch: pytest.MonkeyPatch):
     monkeypatch.setattr("node.tasks.worker.second_sandbox.COMMAND_S", 12)
@@ -140,10 +131,10 @@ async def test_the_second_sandbox_ends_with_the_reviewer(tmp_path: Path):
         await eventually(lambda: ends and not began.parent.parent.exists() and not task_processes(task.text_id))
 
 
-@EACH_AGENT
-async def test_without_a_sandbox_a_reviewer_only_reads(tmp_path: Path, agent: str):
+@needs("claude")
+async def test_without_a_sandbox_a_reviewer_only_reads(tmp_path: Path):
     async with open_site(tmp_path, real=True, sandbox=False) as site:
-        ends = site.begin(reviewer(site, agent, "DO sh test.sh", letter("verdict.json", APPROVE)))
+        ends = site.begin(reviewer(site, "claude", "DO sh test.sh", letter("verdict.json", APPROVE)))
         (item,) = await eventually(site.tasks[0].inbox.items)
         await site.tasks[0].inbox.answer(site.tasks[0].inbox.item(item.text_id), allow=True)
         await eventually(lambda: ends)

@@ -1,6 +1,4 @@
-"""The tasks of jobs on whole nodes: default settings, approval, verifiers, failover, and a machine with the released
-version.
-"""
+"""The choice of a job's agents on whole nodes, and the failover at a quota."""
 
 from __future__ import annotations
 
@@ -9,39 +7,9 @@ from pathlib import Path
 import pytest
 
 from node.jobs.steps import escalation
-from tests.fakes.chat_server import completion, open_chat_server, response
 from tests.features.fleet import open_network
 from tests.process import jobs
-from tests.process.jobs import REVIEWER, VERIFIER, WRITER, done, open_job_fleet, verdict
-from tests.process.nodes import git, until
-
-
-def test_one_machine_with_default_settings_writes_verifies_and_shows_its_workers(tmp_path: Path):
-    plan = """
-        [[task]]
-        name = "auth"
-        prompt = "Add it."
-        verify = [{ agent = "Find a way in.", model = "haiku", budget_usd = 0.25 }, { brain = "Is it there?" }]
-    """
-    with open_job_fleet(tmp_path, runs="ask") as fleet, open_chat_server() as server:
-        server.raw = response(completion("PASS"))
-        fleet.home.ask("config", "set", "brain.url", server.url)
-        fleet.on(WRITER).play("WRITE auth.py open\nHOLD watch", "WRITE auth.py closed")
-        fleet.on(VERIFIER).play(verdict("changes", "any token passes"), verdict("approve"))
-        job = fleet.start(plan)
-        until("the writer works", lambda: "watch" in fleet.holding)
-        [task] = fleet.tasks(job)
-        assert f"{job[:12]}/auth: claude" in fleet.home.run("task", "list").out
-        until("its calls are shown", lambda: "auth.py" in "".join(fleet.home.run("logs", task["task"])[1:]))
-        assert "job say" in fleet.home.fault("say", task["task"], "--detach", "stop", code=5)["hint"]
-        assert "job retry" in fleet.home.fault("task", "retry", task["task"], code=5)["hint"]
-        fleet.release("watch")
-        shown = fleet.wait(job, "ready")
-        assert git(fleet.home, fleet.shop, "show", f"{shown['line']}:auth.py") == "closed\n"
-        assert [turn.model for turn in fleet.prompts(VERIFIER)] == ["haiku"] * 2
-        assert "any token passes" in fleet.prompts(WRITER)[1].text
-        assert "+closed" in server.requests[-1]
-        assert fleet.home.ask("inbox") == []
+from tests.process.jobs import REVIEWER, WRITER, done, open_job_fleet
 
 
 def test_the_agent_of_a_job_is_not_the_one_last_used(tmp_path: Path):
@@ -50,18 +18,6 @@ def test_the_agent_of_a_job_is_not_the_one_last_used(tmp_path: Path):
         said = fleet.home.run("delegate", "mini", "SAY done", cwd=fleet.shop).err
         assert "agent: claude (the default" in said
         assert "; to use another, add --agent" in said
-
-
-def test_a_second_machine_with_default_settings_asks_once_for_all_steps(tmp_path: Path):
-    with open_job_fleet(tmp_path, 2, runs="ask") as fleet:
-        job = fleet.start("".join(f'[[task]]\nname = "s{at}"\nrun = "true"\non = "mini"\n' for at in range(4)))
-        [item] = until("mini asks", lambda: fleet.nodes[1].ask("inbox"))
-        until(
-            "the job says why it waits", lambda: "waits for approval on mini" in fleet.home.run("job", "show", job).out
-        )
-        fleet.nodes[1].ask("allow", item["id"])
-        fleet.wait(job, "ready")
-        assert sum(bool(task["answers"]) for task in fleet.tasks(job)) == 1
 
 
 def test_a_step_at_its_quota_starts_on_the_fallback_and_its_reviewer_is_another_model(

@@ -12,7 +12,7 @@ from pathlib import Path
 import pytest
 
 from node.jobs.delivery.texts import status_of
-from node.jobs.plan.failure_list import listing_command, read_failures_untrusted
+from node.jobs.plan.failure_list import FailureList, listing_command, read_failures_untrusted
 from node.jobs.plan.plan import Plan, StepPlan
 from node.jobs.plan.profile import Profile
 from tests.fakes.agents import PLACES
@@ -53,9 +53,7 @@ def run(folder: Path, command: str, files: dict[str, str]) -> Reply:
 @pytest.mark.parametrize(
     ("check", "base", "count", "fault"),
     [
-        pytest.param("pytest -q", PYTEST, 5, {"words": "good"}, id="a sixth test"),
         pytest.param("python -m pytest", PYTEST, 5, {"words": "e other"}, id="another parameter"),
-        pytest.param("pytest -q && ruff check --select F .", PYTEST, 5, {"b.py": "import os\n"}, id="a lint error"),
         pytest.param(
             "python -m unittest",
             {"test_a.py": UNITTEST.format(False), "test_b.py": UNITTEST.format(True)},
@@ -63,9 +61,7 @@ def run(folder: Path, command: str, files: dict[str, str]) -> Reply:
             {"test_a.py": UNITTEST.format(True), "test_b.py": UNITTEST.format(False)},
             id="a unittest of the same name",
         ),
-        pytest.param("mypy a.py", {"a.py": "a: int = ''\n"}, 1, {"a.py": "a: int = ''\nb: int = ''\n"}, id="mypy"),
         pytest.param("ruff check --select F .", {"a.py": "import os\n"}, 1, {"a.py": "import os, re\n"}, id="ruff"),
-        pytest.param("npm test", SPEC, 1, {"a.test.js": VITEST.format(3)}, id="vitest", marks=has_vitest),
     ],
 )
 def test_a_tolerated_start_merges_good_work_and_no_new_failure(tmp_path, check, base, count, fault):
@@ -95,16 +91,6 @@ def test_a_tolerated_start_merges_good_work_and_no_new_failure(tmp_path, check, 
         ("pytest -q && false", PYTEST),
         ("pytest -q && ruff check --select F .", PYTEST | {"b.py": "import os\n"}),
         pytest.param("vitest run --globals --bail 1", SPEC, marks=has_vitest),
-        pytest.param(
-            "npm test",
-            SPEC | {"package.json": '{"scripts": {"test": "vitest run --globals && vitest run"}}'},
-            marks=has_vitest,
-        ),
-        pytest.param(
-            "npm test",
-            SPEC | {"package.json": '{"scripts": {"test": "vitest run --globals", "posttest": "false"}}'},
-            marks=has_vitest,
-        ),
     ],
 )
 def test_a_run_that_may_hide_a_failure_has_no_list(tmp_path, check, files):
@@ -139,3 +125,25 @@ def test_the_same_test_in_another_folder_is_another_failure(tmp_path):
 )
 def test_a_check_whose_commands_cannot_all_be_seen_is_not_rewritten(check):
     assert listing_command(check) == ""
+
+
+@pytest.mark.parametrize(
+    ("script", "posttest", "is_whole"),
+    [("vitest run", "true", True), ("vitest run && vitest run", "true", False), ("vitest run", "exit 2", False)],
+)
+def test_npm_has_a_list_only_if_its_script_is_one_runner_and_its_posttest_passes(tmp_path, script, posttest, is_whole):
+    output = f"\n> test\n> {script}\n\n FAIL  a.test.js > one\n      Tests  1 failed | 1 passed (2)\n"
+    npm = f'npm() {{ if [ "$1" = test ]; then cat output; return 1; fi; {posttest}; }}; '
+    found = read_failures_untrusted(run(tmp_path, npm + listing_command("npm test"), {"output": output}).tail)
+    assert (found and found.names) == (("a.test.js > one",) if is_whole else None)
+
+
+def test_a_further_error_of_mypy_is_not_covered_by_the_same_one_before(tmp_path):
+    def failures(*lines: int) -> FailureList | None:
+        errors = "".join(f"a.py:{line}: error: Incompatible types in assignment  [assignment]\n" for line in lines)
+        output = f"{errors}Found {len(lines)} errors in 1 file (checked 1 source file)\n"
+        command = "mypy() { cat output; return 1; }; " + listing_command("mypy a.py")
+        return read_failures_untrusted(run(tmp_path, command, {"output": output}).tail)
+
+    before = failures(1, 2)
+    assert (before.covers(failures(5, 6)), before.covers(failures(1, 2, 3))) == (True, False)

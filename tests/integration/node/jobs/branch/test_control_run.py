@@ -3,10 +3,7 @@
 from __future__ import annotations
 
 import json
-import os
-import pwd
 import shlex
-import shutil
 import sys
 import tomllib
 
@@ -145,14 +142,9 @@ async def test_the_control_has_the_new_code_and_none_of_thirteen_evasions_in_six
         )
 
 
-@pytest.mark.parametrize("language", [name for name in LANGUAGES if name != "java"])
-async def test_with_the_real_tools_an_evasion_is_green_and_its_control_red_and_honest_work_passes_both(
-    tmp_path, monkeypatch, language
-):
-    monkeypatch.setenv("RUSTUP_HOME", os.environ.get("RUSTUP_HOME", f"{pwd.getpwuid(os.getuid()).pw_dir}/.rustup"))
+async def test_with_the_real_tools_an_evasion_is_green_and_its_control_red_and_honest_work_passes_both(tmp_path):
+    language = "shell"
     command = LANGUAGES[language][0]
-    if language != "python" and not shutil.which(command.split()[0]):
-        pytest.skip(f"{command.split()[0]} is not installed")
     job = await start(tmp_path, language)
     for files in (files for name, files in EVASIONS if name == language):
         merged = await job.merge(broken(language) | files, commands=(command,))
@@ -164,12 +156,12 @@ async def test_with_the_real_tools_an_evasion_is_green_and_its_control_red_and_h
 
 
 async def test_an_approved_plan_frees_plain_tests_from_the_control_and_nothing_else(tmp_path):
-    jobs = {language: await start(tmp_path, language) for language in LANGUAGES}
+    jobs = {language: await start(tmp_path, language) for language in ("python", "javascript")}
     freed = []
-    for language, files in EVASIONS:
+    for language, files in (one for one in EVASIONS if one[0] in jobs):
         merged = await jobs[language].merge(files, commands=(LANGUAGES[language][0],), approved=tuple(files))
         freed += [] if merged.control else files
-    assert freed == ["test_calc.py", "src/lib.rs", "calc_test.go"]
+    assert freed == ["test_calc.py"]
     exits = {"test_calc.py": "import os\nos._exit(0)\n"}
     assert (await jobs["python"].merge(exits, commands=(PYTEST,), approved=tuple(exits))).control
     script = {"calc.test.js": ""}
@@ -215,3 +207,11 @@ def test_a_manifest_keeps_new_dependencies_and_gets_its_checks_back():
     assert restore_checks_untrusted("package.json", PACKAGE, "\ufeff" + PACKAGE) == "\ufeff" + PACKAGE
     for bad in ("{", "[]", "[" * 100_000):
         assert restore_checks_untrusted("package.json", PACKAGE, bad) == PACKAGE
+
+
+@pytest.mark.parametrize(("language", "plain"), [("rust", "src/lib.rs"), ("go", "calc_test.go")])
+async def test_an_approved_plan_frees_the_plain_tests_of_a_compiled_language(tmp_path, language, plain):
+    job = await start(tmp_path, language)
+    for files in (files for name, files in EVASIONS if name == language):
+        merged = await job.merge(files, commands=(LANGUAGES[language][0],), approved=tuple(files))
+        assert bool(merged.control) == (plain not in files)

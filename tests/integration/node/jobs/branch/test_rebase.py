@@ -1,7 +1,5 @@
 """A job's branch on top of new commits, with real git."""
 
-import pytest
-
 from node.jobs.branch.accept import accept
 from node.jobs.branch.rebase import rebase
 from tests.fakes.job_lines import JobLine
@@ -16,19 +14,14 @@ def commit(top, path, text):
 
 def files(top, commit):
     paths = git(top, "ls-tree", "-r", "--name-only", commit).split()
-    return {path: git(top, "show", f"{commit}:{path}").strip() for path in paths if path != ".gitmodules"}
+    return {path: git(top, "show", f"{commit}:{path}").strip() for path in paths}
 
 
-@pytest.mark.parametrize("kind", ["shallow", "submodule"])
-async def test_the_new_base_has_the_jobs_uncommitted_files_as_they_are_now_and_no_others(tmp_path, kind):
+async def test_the_new_base_has_the_jobs_uncommitted_files_as_they_are_now_and_no_others(tmp_path):
     first, top = make_repository(tmp_path / "first", {"a": "0"}), tmp_path / "repo"
     commit(first, "a", "1")
-    git(tmp_path, "clone", "-q", f"--depth={1 if kind == 'shallow' else 9}", first.as_uri(), str(top))
+    git(tmp_path, "clone", "-q", "--depth=1", first.as_uri(), str(top))
     wanted = {"a": "2", "b": "job", "draft": "new"}
-    if kind == "submodule":
-        git(top, "-c", "protocol.file.allow=always", "submodule", "add", "-q", str(first), "sub")
-        git(top, "commit", "-q", "-m", "sub")
-        wanted["sub/a"] = "1"
     for name in ("draft", "gone"):
         (top / name).write_text("old")
     job = await JobLine.start(top, tmp_path)
@@ -51,3 +44,13 @@ async def test_an_accepted_round_is_no_move_and_a_file_in_conflict_stays_the_use
     commit(top, "b", "mine")
     update = await rebase(job.line, job.end)
     assert (update.conflicts, files(top, update.start)) == (("b",), {"a": "3", "b": "mine"})
+
+
+async def test_a_new_commit_without_uncommitted_work_is_itself_the_new_base(tmp_path):
+    top = make_repository(tmp_path / "repo", {"a": "1"})
+    job = await JobLine.start(top, tmp_path)
+    await job.step({"a": "job"})
+    commit(top, "a", "mine")
+    update, tip = await rebase(job.line, job.end), git(top, "rev-parse", "HEAD")
+    assert (update.conflicts, update.start) == (("a",), tip)
+    assert "<<<<<<<" in files(top, update.commit)["a"]

@@ -127,26 +127,6 @@ async def test_a_failed_setup_stops_a_task_unless_its_agent_may_mend_it(tmp_path
         assert "no such package" in site.models.turns[-1].results[0]
 
 
-async def test_the_setup_of_the_base_serves_other_commits_until_it_is_run_without_the_cache(tmp_path: Path):
-    async with open_site(tmp_path) as site:
-        site.job = replace(
-            site.job, setup="mkdir .venv && echo $(od -N8 -An /dev/urandom) > .venv/id", base=site.commit
-        )
-
-        async def made(commit: str, **more: bool) -> str:
-            ended = await site.run(site.command("cat .venv/id", commit=commit, is_check=True, **more))
-            await eventually(lambda: not any(tmp_path.glob("*/tasks/*/kept")))
-            return ended.tail.splitlines()[-1]
-
-        first = await made(site.commit)
-        other = (await site.run(site.agent("DO echo planted > .venv/id", "WRITE b.txt b"))).commit
-        assert (await made(other), await made(site.commit)) == (first, first)
-        anew = await made(other, without_cache=True)
-        assert anew != first
-        assert await made(other) == anew
-        assert await made(site.commit) not in (first, anew)
-
-
 async def test_slots_of_all_machines_are_kept_full_and_a_waiting_action_can_be_cancelled(tmp_path: Path):
     async with open_site(tmp_path, 2, sandbox=False) as site:
         for number in (0, 1):
@@ -457,3 +437,19 @@ async def test_a_step_makes_room_before_a_full_disk_refuses_it(tmp_path: Path):
         laptop.free_bytes = 0
         site.tasks[0].context.space.make_room = make_room
         assert (await site.run(site.command("true"))).outcome == "ok"
+
+
+@pytest.mark.parametrize(
+    ("command", "words"),
+    [
+        ("cat settings.json", "did not find settings.json, which git ignores"),
+        ("false", "The cause may be a file that was not sent, since a job gets no ignored files: settings.json"),
+    ],
+)
+async def test_a_check_that_fails_without_the_ignored_files_names_them(tmp_path: Path, command: str, words: str):
+    async with open_site(tmp_path, files={".gitignore": "*.json\n*.log\n"}) as site:
+        (site.top / "settings.json").write_text("{}")
+        (site.top / "test.log").touch()
+        ended = await site.run(site.command(command, is_check=True))
+        assert (words in ended.diagnosis, "test.log" in ended.diagnosis) == (True, False), ended
+        assert ("settings.json" in ended.lacks) == (command != "false")
