@@ -453,3 +453,17 @@ async def test_a_check_that_fails_without_the_ignored_files_names_them(tmp_path:
         ended = await site.run(site.command(command, is_check=True))
         assert (words in ended.diagnosis, "test.log" in ended.diagnosis) == (True, False), ended
         assert ("settings.json" in ended.lacks) == (command != "false")
+
+
+async def test_a_setup_is_run_again_when_a_step_has_changed_a_file_that_it_copied(tmp_path: Path):
+    files = {
+        ".gitignore": ".venv\n",
+        "install.sh": "mkdir .venv && cp -R libs/tax .venv\n",
+        "libs/tax/rate.py": "old\n",
+    }
+    async with open_site(tmp_path, files=files) as site:
+        site.job = replace(site.job, setup="sh install.sh", base=site.commit)
+        changed = (await site.run(site.command("echo new > libs/tax/rate.py"))).commit
+        await eventually(lambda: not any(tmp_path.glob("*/tasks/*/kept")))
+        ended = await site.run(site.command("cat .venv/tax/rate.py", commit=changed, is_check=True))
+        assert ended.tail.splitlines()[-1] == "new"

@@ -15,7 +15,7 @@ from mesh.base.errors import Refused, Unreachable
 from node.base.git.command import GitFailed
 from node.base.operations.call import Call
 from node.jobs import result_handlers, view
-from node.jobs.delivery import heads, layers, stacks, watcher
+from node.jobs.delivery import heads, layers, stacks, texts, watcher
 from node.jobs.delivery.find_forge import ForgeSettings
 from node.jobs.delivery.forge import Check, Comment, Denied
 from node.jobs.delivery.handlers import PullRequests
@@ -509,3 +509,13 @@ async def test_a_summary_goes_to_the_pull_request_of_the_persons_own_branch(home
     await home.add()
     found = await stacks.Stacks(home.jobs, ForgeSettings, None).comment(JOB)
     assert (posted, [one["state"] for one in found["statuses"]]) == ([(7, True)], [None])
+
+
+async def test_the_summary_of_a_stuck_job_does_not_call_it_ready(delivery):
+    delivery.job.state = "ready"
+    assert texts.summary_of(delivery.job, is_stuck=True).splitlines()[0].endswith("is stuck")
+
+
+async def test_the_pull_request_of_a_goal_is_named_after_it(delivery):
+    delivery.job.is_planned, delivery.job.text = True, "Limit the logins"
+    assert texts.title_of(delivery.job, ["one"], 1) == "Limit the logins"

@@ -13,8 +13,10 @@ import trio.testing
 from mesh.base.errors import Refused
 from node.base.git.repository import Repository
 from node.base.messages.auto_setup import Install
+from node.base.operations.call import Call
 from node.cli.commands.job.text import is_detecting, next_steps
 from node.jobs.plan.profile import Choice, ModelRow, Profile
+from node.jobs.profile.handlers import ProfileHandlers
 from node.jobs.profile.profiles import Profiles
 from node.jobs.profile.proof import Prover
 from node.jobs.profile.record import Checked, Version
@@ -270,3 +272,17 @@ async def test_a_proposal_is_rejected_by_its_item(tmp_path, nursery):
     (item,) = around.items.values()
     await item.settle("reject", "")
     assert (await profiles.current(tmp_path, {}), around.items) == (None, {})
+
+
+@pytest.mark.parametrize(("lacks", "is_stored"), [("", True), ("the program cargo", False)])
+async def test_a_confirmed_first_check_is_stored_if_it_can_run_although_it_fails(tmp_path, nursery, lacks, is_stored):
+    async def perform(action, setup):
+        return Ended(id=action.id, outcome="failed", tail="1 failed", lacks=lacks)
+
+    profiles, around = opened(tmp_path, nursery)
+    with_machine(around, perform)
+    handlers = ProfileHandlers(profiles, None, list, None)
+    args = {"cwd": str(tmp_path), "key": "check", "value": "cargo test"}
+    assert not (await handlers.edit(Call("profile.edit", args)))["stored"]
+    assert (await handlers.edit(Call("profile.edit", args | {"complete": True})))["stored"] == is_stored
+    assert (await profiles.for_task_file(tmp_path, {})).check == "cargo test" * is_stored

@@ -9,6 +9,8 @@ from typing import Any
 import pytest
 
 from node.base.home.paths import find_home
+from node.cli.commands.job.follow import report_end
+from node.cli.commands.job.orders import _note_waiting_words
 from node.cli.commands.job.start import offer_last_passed, offer_proposal
 from node.jobs.plan.plan import Plan, StepPlan, Verifier
 from tests.fakes.commands import Ran, call_here
@@ -114,7 +116,7 @@ class Asking:
     def __init__(self, profile: dict[str, object], *, says_yes: bool) -> None:
         self.profile, self.says_yes = profile, says_yes
         self.said, self.calls = list[str](), list[tuple[str, dict[str, object]]]()
-        self.show_event = None
+        self.show_event, self.as_json, self.quiet, self.advice = None, False, True, str
 
     def call(self, operation: str, args: dict[str, object], **_: object) -> dict[str, object]:
         self.calls.append((operation, args))
@@ -151,3 +153,43 @@ def test_a_first_job_stores_the_tests_that_last_passed_only_after_a_yes(says_yes
     offer_last_passed(console, "/shop")
     assert console.said == ["Test with pytest?", *["passed on laptop"] * says_yes]
     assert [(name, args["value"]) for name, args in console.calls[1:]] == [("profile.edit", "pytest")] * says_yes
+
+
+@pytest.mark.parametrize(("state", "code"), [("failed", 1), ("waiting", 5)])
+def test_the_end_of_a_wait_tells_a_reason_that_no_item_has(state, code):
+    job = finished(state=state, reason="nothing makes .venv/ready", needs_person=state == "waiting")
+    console = Asking({}, says_yes=False)
+    assert report_end(job, console) == code
+    assert "  nothing makes .venv/ready" in console.said
+
+
+def test_words_for_the_lead_of_a_finished_job_are_a_question(tmp_path):
+    job = finished(answering=False)
+    with FakeDaemon(find_home(str(tmp_path), {}), {"job.show": job, "job.order": job}) as daemon:
+        assert call_here(tmp_path, "job", "say", ID, "why?").code == 0
+    assert [(args["verb"], args["text"]) for name, args in daemon.asked if name == "job.order"] == [("ask", "why?")]
+
+
+def test_a_note_for_the_planner_is_sent_with_the_order(tmp_path):
+    with FakeDaemon(find_home(str(tmp_path), {}), {"job.show": finished(), "job.order": finished()}) as daemon:
+        assert call_here(tmp_path, "job", "revise", "plan", ID, "less").code == 0
+    assert [args["text"] for name, args in daemon.asked if name == "job.order"] == ["less"]
+
+
+def test_words_that_an_agent_cannot_take_now_are_not_called_delivered():
+    console = Asking({}, says_yes=False)
+    _note_waiting_words(console, {"job": ID, "steps": [{"step": "a", "stage": "check"}]}, "a")
+    assert console.said == []
+    _note_waiting_words(console, {"job": ID, "steps": [{"step": "a", "stage": "write"}]}, "a")
+    assert console.said[0].startswith("a: its agent cannot take this now")
+
+
+def test_the_models_of_a_repository_are_listed_with_their_source(tmp_path):
+    row = {"role": "lead", "model": "codex:big", "effort": "low", "fallback": None, "from": "profile", "choices": []}
+    ran = call(tmp_path, {"models.show": [row]}, "job", "models")
+    assert (ran.code, lacking(ran.out, "lead codex:big low", "profile")) == (0, [])
+
+
+def test_an_apply_of_an_unfinished_job_says_that_it_is_not_whole(tmp_path):
+    applied = {"job": ID, "state": "failed", "top": "/shop", "files": [], "not_deleted": []}
+    assert "the job is failed, so these are only" in call(tmp_path, {"job.apply": applied}, "job", "apply", ID).err
