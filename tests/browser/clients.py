@@ -147,5 +147,5 @@ def open_client(name: str, node: Node, top: Path, page: Page) -> Iterator[Client
             yield Shell(window, node)
     else:
         with open_window(node, node.words("fleet", "tui"), cwd=top) as window:
-            window.shows("laptop")
+            window.shows("? help")
             yield Tui(window)

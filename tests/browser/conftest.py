@@ -1,4 +1,4 @@
-"""Two machines and a browser for each file of tests."""
+"""Two machines, a browser and an open page for each file of tests."""
 
 from __future__ import annotations
 
@@ -30,14 +30,13 @@ def browser(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Browser]:
 
 
 @pytest.fixture
-def blank_page(browser: Browser, machines: list[Node], network: Network) -> Iterator[Page]:
-    """A page that has not logged in. At the end its console has no error but those of refused requests, and the test's
-    hooks and sessions are ended.
+def tab(browser: Browser, machines: list[Node], network: Network) -> Iterator[Page]:
+    """The browser's tab as the last test has left it. At the end its console has no error but those of refused
+    requests, and the test's hooks and sessions are ended.
     """
-    begun, opened = len(network.begun), Page(browser)
+    begun = len(network.begun)
     browser.emulate(1440, 900)
-    yield opened
-    opened.leave(f"http://{machines[0].facts['api']}/")
+    yield Page(browser)
     close_sessions(machines, network.begun[begun:])
     for process in network.begun[begun:]:
         process.kill()
@@ -46,6 +45,19 @@ def blank_page(browser: Browser, machines: list[Node], network: Network) -> Iter
 
 
 @pytest.fixture
-def page(blank_page: Page, machines: list[Node]) -> Page:
-    blank_page.log_in(machines[0])
-    return blank_page
+def blank_page(tab: Page, machines: list[Node]) -> Iterator[Page]:
+    """A tab in which the test logs in by itself. Its page is ended afterwards."""
+    yield tab
+    tab.leave(f"http://{machines[0].facts['api']}/")
+
+
+@pytest.fixture
+def page(tab: Page, machines: list[Node]) -> Page:
+    """The list of sessions. A file's tests share the page, since loading it costs more than most of them do. A test
+    that changes its globals or its login is marked ``alters_page``.
+    """
+    if tab.is_live_at(f"http://{machines[0].facts['api']}/"):
+        tab.start_over(machines[0])
+    else:
+        tab.log_in(machines[0])
+    return tab

@@ -17,6 +17,8 @@ from tests.process.prompts import verb
 
 AXE = Path(os.environ.get("HIVEMESH_AGENTS", "/nonexistent"), "node_modules/axe-core/axe.min.js")
 needs_axe = pytest.mark.skipif(not AXE.exists(), reason="needs axe-core in the npm folder that HIVEMESH_AGENTS names")
+alters_page = pytest.mark.usefixtures("blank_page")
+"""The next test gets a newly loaded page."""
 _FIND = (
     "[...document.querySelectorAll(arguments[0])].find(one => (one.closest('select') ?? "
     "one).checkVisibility({visibilityProperty: true}) && one.textContent.includes(arguments[1])) ?? null"
@@ -66,6 +68,17 @@ _WATCH_GUARD = """Boolean(arguments[0].dataset.guard) && import('/page/guard.js'
   addEventListener('click', window.watchGuard = watch, {capture: true, once: true});
   return true;
 })"""
+# After a minute on the page's clock, answered requests have left their places, and most fetched replies are too old.
+_START_OVER = """import('/page/state.js').then(({ drafts, redrawNow }) => {
+  delete performance.now;
+  window.realNow ??= performance.now.bind(performance);
+  window.aheadMs = (window.aheadMs ?? 0) + 60000;
+  Performance.prototype.now = () => realNow() + aheadMs;
+  drafts.clear();
+  document.activeElement.blur();
+  redrawNow();
+})"""
+_ITEMS = "import('/page/state.js').then(({ state }) => state.inbox.map(item => item.id))"
 _WORDS_AND_KEYS = re.compile("([^\ue000-\ue05d]*)([\ue000-\ue05d]*)")
 _USABLE = ':not(:disabled, [aria-disabled="true"])'
 
@@ -89,6 +102,19 @@ class Page:
         self.open(url)
         self.find(".live .heading")
         return url
+
+    def is_live_at(self, url: str) -> bool:
+        return bool(self.browser.call("/url", "GET").startswith(url) and self.has(".frame.live"))
+
+    def start_over(self, node: Node) -> None:
+        """Return to the list of sessions, without typed text and without the requests that have ended."""
+        self.go("sessions")
+        self.lacks(".detail")
+        until(
+            "the page has the node's inbox",
+            lambda: set(self.browser.evaluate(_ITEMS)) == {item["id"] for item in verb(node, "inbox")},
+        )
+        self.browser.evaluate(_START_OVER)
 
     def go(self, place: str) -> None:
         self.browser.evaluate("void (location.hash = arguments[0])", f"#/{place}")
@@ -145,8 +171,12 @@ class Page:
         return True
 
     def type(self, selector: str, text: str) -> None:
-        """Click a field and enter a text. Words come at once, as from a phone's keyboard: each key costs a redraw."""
+        """Click a field and enter a text."""
         self.click(selector)
+        self._enter(text)
+
+    def _enter(self, text: str) -> None:
+        """Words come at once, as from a phone's keyboard: each key costs a redraw, and in a terminal a request."""
         for words, special_keys in _WORDS_AND_KEYS.findall(text):
             if words:
                 self.browser.devtools("Input.insertText", text=words)
@@ -163,11 +193,11 @@ class Page:
 
         def typed() -> bool:
             self.click(".terminal:not(.apart)")
-            self.browser.keys("u", holding=CONTROL)
-            self.browser.keys(keys)
-            until("the keys arrive or are lost", lambda: self.has(".screen", shown) or self.has(".hint.red"))
             if self.has(".hint.red"):
-                time.sleep(PAUSE_MS / 1000)
+                time.sleep(PAUSE_MS / 1000)  # After a loss, the page refuses keys until a pause.
+                self.browser.keys("u", holding=CONTROL)
+            self._enter(keys)
+            until("the keys arrive or are lost", lambda: self.has(".screen", shown) or self.has(".hint.red"))
             return bool(self.has(".screen", shown))
 
         until(f"the terminal shows {shown!r}", typed)

@@ -24,17 +24,24 @@ MESSAGE = "document.querySelector('.say textarea').value"
 
 
 @pytest.fixture
-def page(blank_page: Page) -> Page:
+def page(tab: Page) -> Page:
     """It logs in through the line."""
-    return blank_page
+    return tab
+
+
+@pytest.fixture(scope="module")
+def shared_line(browser: Browser, machines: list[Node]) -> Iterator[BadLine]:
+    with open_bad_line(Page(browser), machines[0]) as opened:
+        assert (lost(opened), pages(machines[0])) == (["login"], 1)
+        yield opened
 
 
 @pytest.fixture
-def line(page: Page, machines: list[Node]) -> Iterator[BadLine]:
-    before = pages(machines[0])
-    with open_bad_line(page, machines[0]) as opened:
-        assert (lost(opened), pages(machines[0])) == (["login"], before + 1)
-        yield opened
+def line(shared_line: BadLine, page: Page, machines: list[Node]) -> BadLine:
+    shared_line.unreachable = None
+    page.start_over(machines[0])
+    shared_line.lost.clear()
+    return shared_line
 
 
 def lost(line: BadLine) -> list[str]:
@@ -79,6 +86,7 @@ def test_messages_files_roles_and_stops_act_once(page: Page, line: BadLine, mach
     page.browser.call("/alert/text", text="docs")
     page.confirm()
     page.find(".facts button:enabled", "docs")
+    assert [row["role"] for row in verb(mini, "fleet") if row["session"] == agent.id] == ["docs"]
 
     page.click(".detail button", "Stop")
     until("the page has the reply", lambda: page.browser.evaluate(HAS_RESULT, f"/api/sessions/{agent.id}/stop"))
@@ -104,7 +112,7 @@ def test_a_task_starts_once_is_applied_once_and_keeps_its_remarks(page: Page, li
     folder = repository(laptop, "once")
     (folder / "untracked.txt").write_text("new\n")
     page.go("tasks/new")
-    name_folder(page, str(folder))
+    name_folder(page, f"~/{folder.relative_to(laptop.user)}")
     page.type("textarea", "echo two >> a.txt")
     page.click("button", "Start task")
     page.click(".asked button", "No")
@@ -140,19 +148,6 @@ def test_a_session_starts_once_and_gets_each_key_once(page: Page, line: BadLine,
         power_off(laptop)
 
 
-def test_a_lesson_is_forgotten_once_and_a_logout_is_one(page: Page, line: BadLine, machines: list[Node]):
-    machines[0].run("lesson", "add", "Sizes are whole bytes.", "--project", "shop")
-    page.go("hive")
-    page.click("a.lesson", "Sizes are whole")
-    page.click(".detail button", "Forget")
-    page.confirm()
-    page.lacks(".detail")
-    assert lost(line) == ["forget"]
-    page.click('[aria-label="Log out"]')
-    page.confirm()
-    page.find(".gate")
-
-
 def test_a_message_that_is_sent_into_an_outage_arrives_after_it(page: Page, line: BadLine, machines: list[Node]):
     agent = Agent(machines[1], "/srv/shop", "Outage").write("busy")
     open_session(page, agent, "Outage")
@@ -176,7 +171,7 @@ def test_a_view_that_failed_to_load_comes_by_itself_and_a_note_outlasts_that(
     agent = Agent(machines[1], folder, "Noted").write("busy")
     (folder / "a.txt").write_text("two\n")
     open_session(page, agent, "Noted")
-    page.click(".detail a", "Diff")
+    page.go(f"sessions/{machines[1].id}/{agent.id}/diff")
     page.click(".code.added", "two")
     page.browser.keys("why two?")
     page.find("button", "Send 1 note")
@@ -196,11 +191,10 @@ def test_a_view_that_failed_to_load_comes_by_itself_and_a_note_outlasts_that(
     assert message.endswith('File "a.txt", line 1, which reads "two"\nMy note: why two?')
 
 
-def test_mail_is_read_as_text_and_answered_and_roles_and_claims_are_changed(
-    page: Page, browser: Browser, machines: list[Node], network: Network
+def test_mail_is_read_as_text_and_answered_and_a_claim_is_freed(
+    page: Page, line: BadLine, browser: Browser, machines: list[Node], network: Network
 ):
     with ExitStack() as stack:
-        stack.enter_context(open_bad_line(page, machines[0]))
         fleet = Fleet(network, stack)
         fleet.nodes = machines
         session = fleet.session(machines[1], repository(machines[1], "mailed"), role="planner")
@@ -228,14 +222,21 @@ def test_mail_is_read_as_text_and_answered_and_roles_and_claims_are_changed(
         assert not AXE.exists() or page.violations() == []
         browser.emulate(390, 844, "light")
         assert browser.evaluate("document.documentElement.scrollWidth") <= 390
-        browser.emulate(1440, 900)
-        page.click("td a", session.id[:8])
-        page.click(".about summary")
-        page.click(".facts button", "planner")
-        browser.call("/alert/text", text="docs")
-        page.confirm()
-        page.find(".facts button", "docs")
-        assert session.call("role.show")["role"] == "docs"
+        assert session.id in page.browser.evaluate("arguments[0].hash", page.find("td a", session.id[:8]))
+
+
+def test_a_lesson_is_forgotten_once_and_a_logout_is_one(page: Page, line: BadLine, machines: list[Node]):
+    """It is the last test on the line, since it ends the login."""
+    machines[0].run("lesson", "add", "Sizes are whole bytes.", "--project", "shop")
+    page.go("hive")
+    page.click("a.lesson", "Sizes are whole")
+    page.click(".detail button", "Forget")
+    page.confirm()
+    page.lacks(".detail")
+    assert lost(line) == ["forget"]
+    page.click('[aria-label="Log out"]')
+    page.confirm()
+    page.find(".gate")
 
 
 def test_after_a_restart_the_page_says_why_and_continues_with_its_draft(page: Page, machines: list[Node]):

@@ -31,7 +31,8 @@ LOGINS = {
 }
 # The text is read before the node's next list can replace the given one. `innerText` leaves out closed parts.
 DRAW = """import('/page/state.js').then(({ state, redrawNow }) => {
-  const [inbox, kind, rights] = arguments;
+  const [inbox, kind, rights] = arguments, real = { ...state };
+  queueMicrotask(() => Object.assign(state, real));
   Object.assign(state, { inbox, ready: [], me: { ...state.me, kind, rights } });
   redrawNow();
   const cards = [...document.querySelectorAll('.request:not(.over)')].map(card => ({
@@ -43,7 +44,8 @@ DRAW = """import('/page/state.js').then(({ state, redrawNow }) => {
   return { cards, badge: Number(document.querySelector('nav .count')?.innerText ?? 0) };
 })"""
 WARN = """import('/page/state.js').then(({ state, redrawNow }) => {
-  const [text] = arguments;
+  const [text] = arguments, real = { ...state };
+  queueMicrotask(() => Object.assign(state, real));
   state.status = { ...state.status, warnings: [text] };
   state.tasks = state.tasks.map(task => ({ ...task, detail: text }));
   state.sessions = state.sessions.map(row => ({ ...row, findings: [{ check: 'advice', text }] }));
@@ -55,6 +57,7 @@ REFUSE = """Promise.all(['api', 'dom', 'widgets'].map(name => import(`/page/${na
   const error = await api.post(api.path('inbox', arguments[0]), arguments[1]).then(() => null, error => error);
   const box = document.body.appendChild(document.createElement('div'));
   dom.patch(box, [widgets.problem(error)]);
+  queueMicrotask(() => box.remove());
   return box.innerText;
 })"""  # noqa: E501
 

@@ -50,13 +50,11 @@ async def test_from_the_tui_whose_choices_are_in_sight_at_80_by_24(machines: lis
 
 
 @needs_browser
-@pytest.mark.parametrize(("width", "seeds"), [(1440, range(12, 13)), (390, range(15, 17))])
-def test_from_the_page(blank_page: Page, machines: list[Node], width: int, seeds: range):
-    page = blank_page
+@pytest.mark.parametrize(("width", "seed"), [(1440, 12), (390, 15)])
+def test_from_the_page(page: Page, machines: list[Node], width: int, seed: int):
     page.browser.emulate(width, 844)
-    for item, numbers in asked(machines, seeds):
-        page.log_in(machines[0])  # Else the answered card would leave, and move this one under the pointer.
-        page.go("inbox")
+    page.go("inbox")
+    for item, numbers in asked(machines, range(seed, seed + 1)):
         page.find(".request", item["session"][:8])
         for at, one in enumerate(numbers, 1):
             for number in one:
@@ -78,6 +76,9 @@ async def test_all_three_list_a_result_as_waiting(page: Page, machines: list[Nod
     assert laptop.ask("inbox") == []
     page.go("inbox")
     page.find(".row", "touch made")
+    page.go("sessions")
+    page.find(".tally span", "1waiting")
+    assert (page.browser.evaluate("document.title")[:3], page.text("nav .count")) == ("(1)", "1")
     async with hosting(InboxPane(NodeClient(find_home(str(laptop.home), {})))) as host:
         await host.sees("1 item", "has finished", "\n   touch made")
         await host.press("enter")

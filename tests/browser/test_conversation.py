@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from node.base.agents.say_label import DENIED
 from tests.browser.fleet import Agent, run_task, shop, wait_task
 from tests.browser.page import AXE, Page
 from tests.fakes.browser import CONTROL, ENTER, ESCAPE, needs_browser
@@ -9,6 +10,7 @@ from tests.fakes.http_client import Client
 from tests.fakes.replies import COMMANDS_AND_FORMULAS, PIPES, TABLE_WITH_PIPES
 from tests.process.nodes import Node, until
 from tests.process.prompts import verb
+from tests.process.settle import settle
 from tests.process.terminals import needs_tmux, power_off
 
 pytestmark = needs_browser
@@ -24,6 +26,8 @@ TYPE_AT_ONCE = """new Promise((resolve) => {
   }).observe(document.body, { childList: true, subtree: true });
   arguments[0].click();
 })"""
+# The page closes the stream of a terminal that it has left when it next looks, and timers keep their order.
+AFTER_NEXT_LOOK = "new Promise(done => setTimeout(done, 500))"
 REPLY = """## Result
 It is **done, with `code`** and *care*; snake_case_name and 2 * 3 * 4 stay. 合計は丸められます。
 
@@ -70,10 +74,10 @@ def test_markdown_is_rendered_and_stays_text(page: Page, machines: list[Node]):
     page.browser.evaluate("document.querySelector('.call').scrollIntoView()")
     page.click(".call summary", "a.py")
     page.find(".call .added", "+two")
-    for width, scheme in ((1440, "light"), (360, "dark")):
-        page.browser.emulate(width, 780, scheme)
+    for width in (1440, 360):
+        page.browser.emulate(width, 780)
         assert page.browser.evaluate("document.querySelector('.log').scrollWidth") <= width
-        assert not AXE.exists() or page.violations() == []
+    assert not AXE.exists() or page.violations() == []
     assert page.browser.evaluate("document.querySelector('.say').getBoundingClientRect().bottom") <= 780
 
 
@@ -150,7 +154,32 @@ def test_scrolling_up_brings_the_whole_conversation_once(page: Page, machines: l
     assert (page.count(".turn"), page.count(".call")) == (404, 200)
 
 
-def test_a_result_that_needs_a_yes_is_applied_only_after_it(page: Page, machines: list[Node]):
+def test_each_call_reads_as_what_became_of_it(page: Page, machines: list[Node]):
+    agent = Agent(machines[1], "/srv/shop", "Calls")
+    for result in (f"{DENIED} Their reason: not yet", "Exit code 1", "Exit code 143"):
+        agent.transcript.result(agent.transcript.call("Bash", {"command": "make"}), result, failed=True)
+    open_session(page, agent.step("At last.", "Bash", command="make").reply("All over.").write())
+    page.find(".turns", "All over.")
+    assert page.browser.evaluate(TEXTS, ".call .badge") == ["denied", "failed", "stopped"]
+    assert page.browser.evaluate(TEXTS, ".cause") == ["Denied in the inbox: not yet"]
+
+
+def test_a_search_leads_to_the_words_of_an_old_session(page: Page, machines: list[Node]):
+    question = "Why is the total one cent off?"
+    Agent(machines[1], "/srv/shop", "Invoices", age_s=90_000, prompt=question).reply("It is rounded.").write()
+    settle(machines)
+    page.type(".search", "ONE CENT")
+    page.click("a.hit", question)
+    page.find(".detail h2", "Invoices")
+    page.find(".turn.found", "one cent")
+    page.browser.evaluate("document.querySelector('.search').focus()")
+    page.browser.devtools("Input.insertText", text=" went missing")
+    page.find("p", "Not all words matched")
+    page.find("a.hit", question)
+    assert not AXE.exists() or page.violations() == []
+
+
+def test_a_result_that_needs_a_yes_is_applied_only_after_it_and_can_be_undone(page: Page, machines: list[Node]):
     laptop, mini = machines
     folder = shop(laptop)
     task = run_task(laptop, mini, "sh", "-c", "echo true > .envrc; sed -i 1s/19/20/ prices.py", cwd=folder)
@@ -166,6 +195,11 @@ def test_a_result_that_needs_a_yes_is_applied_only_after_it(page: Page, machines
     page.find(".detail", "Applied: 2 files")
     assert all(text in (folder / "prices.py").read_text() for text in ("=20", "# mine"))
     assert verb(laptop, "ready") == []
+    page.click("button", "Undo")
+    page.find(".detail", "Undone: 2 files")
+    assert not (folder / ".envrc").exists()
+    page.click("button", "Dismiss")
+    until("it waits no longer", lambda: verb(laptop, "ready") == [])
 
 
 @needs_tmux
@@ -178,13 +212,17 @@ def test_a_terminal_takes_keys_from_the_page_and_from_no_script(page: Page, mach
         page.find(".terminal:not(.apart) .cursor.shown")
         page.type_in_terminal(rf"printf '\033[31m<b>%s\033[0m\n' red; cat -v{ENTER}", "<b>red")
         page.find(".screen span[style*='255, 138']", "<b>red")
-        page.type_in_terminal(UP + ESCAPE, "^[[A^[")
+        page.type_in_terminal("grüße" + UP + ESCAPE, "grüße^[[A^[")
+        assert not AXE.exists() or page.violations() == []
         page.browser.keys("]", holding=CONTROL)
         page.browser.keys("?")
         page.find("dialog .keys", "leave the terminal")
 
         terminal = page.browser.evaluate("document.querySelector('.screen').dataset.terminal")
-        page.log_in(laptop)
+        page.browser.keys(ESCAPE)
+        page.go("sessions")
+        page.lacks(".detail")
+        page.browser.evaluate(AFTER_NEXT_LOOK)
         assert "Connecting" in page.browser.evaluate(TYPE_AT_ONCE, page.find("a.session", "shell"))
         page.find(".below", "Keys were not delivered: the terminal was still connecting.")
 

@@ -4,14 +4,18 @@ from __future__ import annotations
 
 from datetime import date
 
+from node.base.home.paths import find_home
+from node.base.projects.clones import note_clones
 from tests.browser.fleet import Agent, run_task
 from tests.browser.page import Page
+from tests.browser.script import posted, scripted
 from tests.fakes.browser import ENTER, ESCAPE, needs_browser
-from tests.process.nodes import Node, repository, until
+from tests.process.nodes import Network, Node, repository, until
 from tests.process.prompts import verb
 from tests.process.terminals import ask, needs_tmux, power_off
 
 pytestmark = needs_browser
+ORIGIN = "o" + "1" * 12
 IS_ON_TOP = (
     "(({x, y, width, height}) => document.elementFromPoint(x + width / 2, y + height / 2) === arguments[0])"
     "(arguments[0].getBoundingClientRect())"
@@ -23,25 +27,18 @@ def name_folder(page: Page, folder: str) -> None:
     page.type("[name=folder]", folder)
 
 
-def test_a_task_starts_in_a_typed_folder_and_asks_once_about_dependencies(page: Page, machines: list[Node]):
-    def installs(answer: str = "") -> bool:
-        page.type("textarea", "cat a.txt")
-        page.click("button", "Start task")
-        if answer:
-            page.find(".new", "Do that from now on?")
-            page.click(".new button", answer)
-        page.find(".output", "one")
+def test_only_the_next_task_asks_again_about_dependencies(page: Page):
+    with scripted(page, {"POST /api/tasks": {"task": "started"}}):
         page.go("tasks/new")
-        return verb(machines[0], "tasks")[0]["auto_setup"] is not None
-
-    page.go("tasks/new")
-    name_folder(page, f"~/{repository(machines[0], 'first').relative_to(machines[0].user)}")
-    assert not installs("No")
-    page.click("option", "first")
-    assert not installs()
-    page.click("option", "Ask again")
-    assert installs("Yes")
-    assert installs()
+        name_folder(page, "~/first")
+        page.click("option", "Ask again")
+        for _ in range(2):
+            page.go("tasks/new")
+            page.type("textarea", "true")
+            page.click("button", "Start task")
+            page.lacks(".new")
+        sent = [(body["folder"], body["asks"], body.get("install")) for _, body in posted(page)]
+    assert sent == [("~/first", True, "again"), ("~/first", True, None)]
 
 
 @needs_tmux
@@ -129,3 +126,30 @@ def test_on_a_phone_a_sessions_request_is_in_sight(page: Page, machines: list[No
     page.click("a.session", "Release")
     page.find(".detail .turn")
     assert page.browser.evaluate(IS_ON_TOP, page.find(".detail .request button", "Allow"))
+
+
+def test_the_clones_of_a_repository_have_one_name(page: Page, machines: list[Node]):
+    laptop, mini = machines
+    note_clones(find_home(str(laptop.home), {}).gate_dir, [(ORIGIN, "till"), (ORIGIN, "till-main")])
+    Agent(laptop, "/srv/till", "In the first").reply("Done.", 50_000).write("idle")
+    Agent(mini, "/srv/till-main", "In the second").reply("Done.", 50_000).write("idle")
+    page.find("a.session", "In the second")
+    until("the clone has the first name", lambda: "till-main" not in page.text())
+
+    both = {"till", "till-main"}
+    until("both have spent", lambda: both <= {row["key"] for row in verb(laptop, "spend", by="project")["rows"]})
+    page.go("spend")
+    page.find(".share", "till")
+    assert page.text().count("till") == 1
+
+
+def test_a_machine_has_its_suffix_only_beside_a_namesake(page: Page, machines: list[Node], network: Network):
+    """It is the last test, since the namesake stays."""
+    laptop, mini = machines
+    Agent(mini, "/srv/shop", "Over there").write("busy")
+    page.find("a.session", "Over there")
+    assert "mini~" not in page.text()
+
+    namesake = network.node("second").up("--name", "mini")
+    namesake.ask("join", laptop.ask("invite", "--trust")["link"])
+    page.find("a.session", f"mini~{mini.ask('status')['node']['id'][:4]} (live)")

@@ -52,7 +52,7 @@ def count_posts(page: Page) -> None:
     """Count answers as their bodies are written. They are sent later, after a POST that also precedes every read."""
     page.browser.evaluate(
         "void (window.posts = 0, JSON.stringify = (real => (body, ...more) => "
-        "(posts += Boolean(body?.digest && body.answer), real(body, ...more)))(JSON.stringify))"
+        "(posts += Boolean(body?.digest && body.answer), real(body, ...more)))(window.stringify ??= JSON.stringify))"
     )
 
 

@@ -3,22 +3,19 @@
 from __future__ import annotations
 
 from collections.abc import Iterator
-from pathlib import Path
 
 import pytest
 
-from tests.browser.bad_line import HAS_RESULT, BadLine, open_bad_line
+from tests.browser.bad_line import HAS_RESULT, open_bad_line
 from tests.browser.page import AXE, Page
-from tests.fakes.browser import Browser, needs_browser
-from tests.fakes.forges import open_github
-from tests.features.web.test_web import new_page
-from tests.process.job_scenes import STUCK, job_at_gate, open_served_fleet
-from tests.process.jobs import WRITER, Fleet, done, open_job_fleet
-from tests.process.jobs.test_job_update import FILES, UPDATER, commit, ready_job
-from tests.process.jobs.test_pull_requests import Scene, settings_for
-from tests.process.nodes import until
+from tests.browser.script import posted, real_reply, scripted
+from tests.fakes.browser import needs_browser
+from tests.process.job_scenes import PLAN, STUCK, open_served_fleet
+from tests.process.jobs import PLANNER, WRITER, Fleet, letter
+from tests.process.nodes import Network, Node, until
 
 pytestmark = needs_browser
+PICKED = "document.querySelector('.options [aria-pressed=true]')?.textContent"
 
 
 @pytest.fixture(scope="module")
@@ -27,85 +24,109 @@ def fleet(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Fleet]:
         yield opened
 
 
-@pytest.fixture
-def line(browser: Browser, fleet: Fleet) -> Iterator[BadLine]:
-    browser.emulate(1440, 900)
-    with open_bad_line(Page(browser), fleet.home) as opened:
-        yield opened
+@pytest.fixture(scope="module")
+def network(fleet: Fleet) -> Network:
+    return fleet.network
 
 
-def test_a_job_is_approved_steered_and_accepted_on_the_page(browser: Browser, fleet: Fleet, line: BadLine):
-    page = Page(browser)
-    browser.keys("7")
-    page.find(".empty", "No jobs yet")
-    fleet.run(STUCK)
-    job = job_at_gate(fleet, "login")["job"]
-    page.click("a.row", "Rate limit the login")
-    page.find(".detail .request", "per account, not per address")
-    page.click(".detail .request button.primary", "Approve")
-    page.find(".detail .facts", "1 of 2 steps")
-    page.click("a.step", "Count the tries")
-    page.find(".inside", "sliding minute")
-    page.find(".verdicts", "It refuses the 5th.")
-    assert not AXE.exists() or page.violations() == []
-    browser.emulate(390, 844, "light")
-    assert browser.evaluate("document.documentElement.scrollWidth") <= 390
-    browser.emulate(1440, 900)
-    page.click(".detail a", "Plan")
-    page.find(".parts", "captcha")
-    fleet.release("login")
-    page.click(".detail button.primary", "Accept")
-    page.confirm()
-    page.find(".detail .badge", "accepted")
-    until("the page has the reply", lambda: browser.evaluate(HAS_RESULT, f"job {job} "))
-    page.click(".detail a", "Diff")
-    page.find(".code.added", "six")
-    assert fleet.show(job)["state"] == "accepted"
+@pytest.fixture(scope="module")
+def machines(fleet: Fleet) -> list[Node]:
+    return fleet.nodes
 
-    page.click("a.row", "needs you")
-    page.click("a.step", "needs you")
-    page.find(".verdicts pre", "<b>no luck</b>")
-    page.click(".inside button", "Accept as it is")
-    page.confirm()
-    page.find(".detail .badge", "ready")
 
+@pytest.fixture(scope="module")
+def job(fleet: Fleet) -> str:
+    """A job of two commands, of which the second has failed its check."""
+    return str(fleet.run(STUCK)["job"])
+
+
+def test_a_failed_step_and_its_job_are_accepted_once_on_a_bad_line(blank_page: Page, fleet: Fleet, job: str):
+    page, browser = blank_page, blank_page.browser
+    with open_bad_line(page, fleet.home) as line:
+        browser.keys("7")
+        page.click("a.row", "needs you")
+        page.click("a.step", "needs you")
+        page.find(".verdicts pre", "<b>no luck</b>")
+        assert not AXE.exists() or page.violations() == []
+        browser.emulate(390, 844, "light")
+        assert browser.evaluate("document.documentElement.scrollWidth") <= 390
+        browser.emulate(1440, 900)
+        page.click(".inside button", "Accept as it is")
+        page.confirm()
+        page.click(".detail button.primary", "Accept")
+        page.confirm()
+        page.find(".detail .badge", "accepted")
+        until("the page has the reply", lambda: browser.evaluate(HAS_RESULT, f"job {job} "))
+        page.go(f"jobs/{job}/diff")
+        page.find(".code.added", "built")
+        assert (fleet.shop / "out.txt").read_text() == "built\nmore\n"
+        assert {"accept", "override"} <= {path.rpartition("/")[2] for path in line.lost}
+
+
+@pytest.mark.usefixtures("job")
+def test_the_tasks_of_a_job_are_listed_only_on_request(page: Page):
     page.go("tasks")
     page.find(".empty", "No tasks")
     page.click("button", "Older")
     page.find("a.row.task")
-    assert {"accept", "override"} <= {path.rpartition("/")[2] for path in line.lost}
-    assert [said for said in browser.console() if "Failed to load resource" not in said] == []
 
 
-def test_the_address_of_a_jobs_pull_request_is_written_out(browser: Browser, tmp_path: Path):
-    with (
-        open_github(tmp_path / "forge") as server,
-        open_job_fleet(tmp_path, settings=settings_for(server), api=True) as fleet,
-    ):
-        for name in ("gh", "ssh"):
-            (fleet.home.user / "bin" / name).symlink_to(tmp_path / "forge" / "bin" / name)
-        scene, page = Scene(fleet, server), Page(browser)
-        [opened] = scene.open('[[task]]\nname = "one"\nrun = "echo one > one.txt"\n')
-        url = page.log_in(fleet.home)
-        page.go(f"jobs/{scene.job}")
-        page.find(".detail .facts", opened["url"])
-        page.leave(url)
+def test_the_findings_of_a_review_and_the_address_of_a_pull_request_are_written_out(page: Page, job: str):
+    real = real_reply(page, f"/api/jobs/{job}")
+    step = {**real["steps"][0], "findings": [{"weight": "blocks", "file": "a.py", "line": 5, "text": "It refuses."}]}
+    address = "https://forge.example.test/ana/shop/pull/1"
+    replies = {
+        f"GET /api/jobs/{job}": {**real, "deliver": "pr", "steps": [step]},
+        f"GET /api/jobs/{job}/prs": {"prs": [{"url": address, "state": "open"}]},
+    }
+    with scripted(page, replies):
+        page.go(f"jobs/{job}/step/{step['step']}")
+        page.find(".detail .facts code", address)
+        page.find(".verdicts", "blocks a.py:5It refuses.")
+        assert not page.has(".detail a", address)
 
 
-def test_a_red_merge_is_fixed_by_an_agent_whose_change_is_shown(browser: Browser, fleet: Fleet):
-    page, top = Page(browser), fleet.repository("moved", FILES)
-    job = ready_job(fleet, top)
-    commit(fleet, top, names="vat\n")
-    fleet.on(WRITER, UPDATER).play(f"WRITE uses vat\n{done()}")
-    browser.emulate(1440, 900)
-    page.log_in(fleet.home)
-    page.go(f"jobs/{job}")
-    page.click(".detail button.primary", "Accept")
+def test_accept_names_the_update_that_is_shown_and_an_agent_fixes_a_red_merge_only_on_request(page: Page, job: str):
+    route = f"/api/jobs/{job}"
+    ready = {
+        "state": "ready",
+        "stuck": False,
+        "inbox": [],
+        "line": "c0ffee",
+        "update": {"step": "update", "files": ["out.txt"]},
+        "actions": [{"do": "accept", "label": "Accept"}],
+    }
+    replies = {
+        f"GET {route}": real_reply(page, route) | ready,
+        f"GET {route}/diff?step=update": real_reply(page, f"{route}/diff"),
+        f"POST {route}/accept": {"error": {"kind": "refused", "reason": "check_failed", "message": "The check fails."}},
+    }
+    with scripted(page, replies):
+        page.go(f"jobs/{job}")
+        page.find(".code.added", "built")
+        page.click(".detail button.primary", "Accept")
+        page.confirm()
+        page.click(".detail button[aria-disabled=false]", "Have an agent fix it")
+        until("both are sent", lambda: len(posted(page)) == 2)
+    assert [body for _, body in posted(page)] == [{"updated": "c0ffee"}, {"updated": "c0ffee", "update": True}]
+
+
+def test_a_plan_is_read_and_approved_and_its_job_is_cancelled(page: Page, fleet: Fleet):
+    top = fleet.repository("login")
+    fleet.home.ask("job", "profile", "edit", "check", "true", "--anyway", cwd=top)
+    fleet.on(PLANNER).play(letter("plan.toml", PLAN))
+    fleet.on(WRITER, "sliding minute").play("HOLD login")
+    job = fleet.home.ask("job", "start", "Rate limit the login", "--detach", cwd=top)["job"]
+    until("the gate is open", lambda: fleet.call("inbox") and fleet.show(job)["gate"])
+    page.go(f"jobs/{job}/plan")
+    page.find(".detail .request", "per account, not per address")
+    page.find(".parts", "captcha")
+    for picked in ("reject", None):
+        page.click(".options button", "reject")
+        until(f"{picked} is chosen", lambda: page.browser.evaluate(PICKED) == picked)
+    page.click(".detail .request button.primary", "Approve")
+    page.find(".detail .badge", "running")
+    page.click(".detail button.danger", "Cancel")
     page.confirm()
-    page.click(".detail button[aria-disabled=false]", "Have an agent fix it")
-    page.find(".code.added", "vat")
-    refused = new_page(fleet.home).request("POST", f"/api/jobs/{job}/accept", {})
-    assert refused.refusal == (403, "updated"), "a caller that has not named the update"
-    page.click(".detail button.primary", "Accept")
-    page.confirm()
-    page.find(".detail .badge", "accepted")
+    page.find(".detail .badge", "cancelled")
+    fleet.release("login")

@@ -9,7 +9,7 @@ from collections.abc import Iterator
 import pytest
 
 from tests.browser.fleet import Agent, start_machines
-from tests.browser.page import Page
+from tests.browser.page import Page, alters_page
 from tests.fakes.browser import Browser, needs_browser, open_browser
 from tests.fakes.phones import Authority, Visitor
 from tests.fakes.ports import free_port
@@ -63,6 +63,7 @@ def browser(tmp_path_factory: pytest.TempPathFactory, authority: Authority) -> I
         yield opened
 
 
+@alters_page
 def test_a_tab_in_the_background_notifies_once_and_opens_the_request(page: Page, machines: list[Node]):
     browser = page.browser
     browser.devtools("Browser.grantPermissions", permissions=["notifications"])

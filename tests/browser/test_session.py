@@ -5,10 +5,8 @@ from __future__ import annotations
 import pytest
 
 from hive.shell import pattern
-from node.base.home.paths import find_home
-from node.machines.doctor.lapses.record import AgentRecord, Lapse, open_records
 from tests.browser.fleet import Agent, shop
-from tests.browser.page import AXE, Page
+from tests.browser.page import AXE, Page, alters_page
 from tests.browser.test_conversation import TEXTS, open_session
 from tests.fakes.browser import CONTROL, ENTER, needs_browser
 from tests.process.nodes import ROOT, Node, git
@@ -18,6 +16,20 @@ pytestmark = needs_browser
 IN_SIGHT = """[...arguments].map(element => {
   const { x, y, width, height } = element.getBoundingClientRect();
   return element.contains(document.elementFromPoint(x + width / 2, y + height / 2)) ? y : null;
+})"""
+# Gives a session a problem that came before its prompt; returns the docked title with the prompt, and without.
+DOCKED_WITH_PROBLEM = """import('/page/state.js').then(({ state, redrawNow }) => {
+  const real = state.inbox, prompt = real.find(item => item.session === arguments[0]);
+  const problem = { ...prompt, id: 'problem', kind: 'problem', title: 'It ran unguarded' };
+  const docked = inbox => {
+    state.inbox = inbox;
+    performance.now = (at => () => at)(performance.now() + 60000);
+    redrawNow();
+    return document.querySelector('.docked h3').textContent;
+  };
+  const alone = docked([problem]), both = docked([problem, prompt]);
+  state.inbox = real;
+  return [both, alone];
 })"""
 FILE = "packages/storefront/src/components/checkout/summary/Basket.tsx"
 
@@ -130,14 +142,6 @@ def test_a_tool_has_the_name_that_rules_use(page: Page):
     assert page.browser.evaluate(names, list(pattern._TOOLS)) == list(pattern._TOOLS.values())
 
 
-def test_a_link_is_drawn_without_the_newer_functions_of_url(page: Page, machines: list[Node]):
-    page.browser.evaluate("delete URL.canParse")
-    open_session(page, Agent(machines[1], "/srv/shop", "Old").reply("https://a.test:99999 https://b.test").write())
-    page.find(".markdown a")
-    assert page.browser.evaluate(TEXTS, ".markdown a") == ["https://b.test"]
-    assert not page.has(".too-old")
-
-
 def test_the_diff_has_the_commits_and_then_the_rest(page: Page, machines: list[Node]):
     laptop, mini = machines
     page.browser.emulate(390, 844)
@@ -168,6 +172,16 @@ def test_the_diff_has_the_commits_and_then_the_rest(page: Page, machines: list[N
     assert "with_tax" not in page.text(".review")
 
 
+@alters_page
+def test_a_link_is_drawn_without_the_newer_functions_of_url(page: Page, machines: list[Node]):
+    page.browser.evaluate("delete URL.canParse")
+    open_session(page, Agent(machines[1], "/srv/shop", "Old").reply("https://a.test:99999 https://b.test").write())
+    page.find(".markdown a")
+    assert page.browser.evaluate(TEXTS, ".markdown a") == ["https://b.test"]
+    assert not page.has(".too-old")
+
+
+@alters_page
 def test_a_sent_picture_is_shown_until_the_logout(page: Page, machines: list[Node]):
     agent = Agent(machines[1], "/srv/shop", "Picture").write("busy")
     agent.event("UserPromptSubmit", prompt="Picture").wait()
@@ -188,33 +202,11 @@ def test_a_sent_picture_is_shown_until_the_logout(page: Page, machines: list[Nod
     assert "data:image" not in page.browser.evaluate("JSON.stringify([localStorage, sessionStorage])")
 
 
-def test_a_machine_that_is_away_is_one_notice(page: Page, machines: list[Node]):
-    mini = machines[1]
-    agent = Agent(mini, "/srv/shop", "Asleep").step("Building.", "Bash", None, command="make").write("busy")
-    agent.prompt(command="make")
-    open_session(page, agent)
-    page.find(".docked")
-    mini.kill()
-    try:
-        page.find(".banner", "mini was last seen")
-        assert page.count(".detail :is(.banner, .problem, .hint, .request)") == 1
-    finally:
-        mini.up()
-
-
+@alters_page
 def test_a_problem_hides_no_prompt_of_its_session(page: Page, machines: list[Node]):
-    mini = machines[1]
     page.browser.emulate(390, 844)
-    agent = Agent(mini, "/srv/shop", "Had no hooks").write("busy")
-    mini.end()
-    lapse = Lapse("unguarded", agent.id, agent.transcript.at_ms)
-    open_records(find_home(str(mini.home), {})).write({"claude": AgentRecord((lapse,))})
-    mini.up()
-    page.find("a.session", "ran unguarded")
-    hook = agent.prompt(command="make it")
-    page.click("a.session", "Run make it?")
-    page.click(".docked button", "Allow")
-    assert reply(hook)["behavior"] == "allow"
-    page.find(".docked", "ran unguarded")
-    [item] = [one for one in mini.ask("inbox") if "ran unguarded" in one["what"]]
-    mini.run("deny", item["id"])
+    agent = Agent(machines[1], "/srv/shop", "Had no hooks").write("busy")
+    agent.prompt(command="make it")
+    open_session(page, agent)
+    page.find(".docked h3", "Run make it?")
+    assert page.browser.evaluate(DOCKED_WITH_PROBLEM, agent.id) == ["Run make it?", "It ran unguarded"]

@@ -1,96 +1,125 @@
-"""Starting an agent, going on when its quota ends, and continuing it: on a phone behind a relay, and at the desk."""
+"""What the page sends to start an agent, continue it and keep its work, and how it shows a quota.
+
+The replies are given: tests/process/terminals/test_start_agents.py sends the same requests to nodes with real agents.
+"""
 
 from __future__ import annotations
 
-import time
-from pathlib import Path
+from collections.abc import Iterator
+from contextlib import contextmanager
+from typing import Any
 
+import pytest
+
+from node.web.tokens import RIGHTS
+from tests.browser.fleet import Agent, start_machines
 from tests.browser.page import AXE, Page
-from tests.fakes.browser import ENTER, needs_browser, open_browser
-from tests.process.terminals import ask, test_start_agents
-from tests.process.terminals.test_start_agents import HANDED_OVER, Scene, fleet, scene  # noqa: F401
+from tests.browser.script import posted, real_reply, scripted
+from tests.fakes.browser import needs_browser
+from tests.process.nodes import Network, Node, until
 
-pytestmark = [needs_browser, *test_start_agents.pytestmark]
+pytestmark = needs_browser
+SET_LOGIN = """import('/page/state.js').then(({ state, redrawNow }) => {
+  const before = state.me;
+  state.me = { ...before, ...arguments[0] };
+  redrawNow();
+  return before;
+})"""
+OFFER = {
+    "agents": [{"name": "claude", "title": "Claude Code"}, {"name": "codex", "title": "Codex"}],
+    "projects": [{"key": "k1", "project": "ledger", "folder": "~/ledger"}],
+}
+TERMINAL = "t" * 26
 
 
-def check_accessible(page: Page, name: str) -> None:
-    assert not AXE.exists() or page.violations() == [], name
+@pytest.fixture(scope="module")
+def machines(network: Network) -> list[Node]:
+    return start_machines(network, ("laptop",))
 
 
-def test_a_phone_starts_hands_over_and_continues(scene: Scene, tmp_path: Path):  # noqa: F811
-    laptop, models = scene.laptop, scene.agents["mini"].models
-    scene.project(scene.mini, "ledger")
-    scene.project(laptop, "shop")
-    ask(laptop, "phone.revoke", device="far")
-    with open_browser(tmp_path, "--ignore-certificate-errors", light=True) as browser:
-        page = Page(browser)
-        browser.emulate(390, 844)
-        page.open(ask(laptop, "phone", name="plain")["url"])
+@contextmanager
+def as_phone(page: Page, *rights: str) -> Iterator[None]:
+    page.browser.emulate(390, 844)
+    before = page.browser.evaluate(SET_LOGIN, {"kind": "device", "rights": [*RIGHTS["device"], *rights]})
+    try:
+        yield
+    finally:
+        page.browser.evaluate(SET_LOGIN, before)
+
+
+def ended_copy(page: Page, node: Node, title: str) -> dict[str, Any]:
+    """Return the row of a real session, as if it had run in a sandbox's copy."""
+    agent = Agent(node, "/srv/ledger", title).reply("First half.").write()
+    [row] = until(
+        "it is listed", lambda: [one for one in real_reply(page, "/api/sessions?all=1") if one["session"] == agent.id]
+    )
+    return {**row, "status": "ended", "terminal": TERMINAL, "sandboxed": True, "apply_on": "mini", "actions": []}
+
+
+def test_a_phone_without_the_right_to_start_is_told_how_to_get_it(page: Page):
+    with as_phone(page):
         page.click("a", "New session")
         page.click(".empty summary", "Details")
         page.find(".empty details p", "--start yes")
-        page.open("about:blank")
-        page.open(ask(laptop, "phone", name="far", say=True, start=True)["url"])
-        page.click("a", "New session")
-        page.click("option", "mini")
-        page.find("option", "ledger")
-        page.click(".new button", "Codex")
-        assert [page.has("option", "shop"), page.has("button", "Shell"), page.has("[name=branch]")] == [None] * 3
-        page.type("textarea", f"Write both halves.{ENTER}DO echo half > half.txt{ENTER}SAY first half")
-        check_accessible(page, "phone-new")
-        page.click("button", "Start session")
-        page.find(".turn.assistant", "first half")
-        assert not page.has("p.hint", "hivemesh apply")
 
-        models.quota = {"5h": (100, int(time.time()) + 3_600)}
-        page.type(".say textarea", "Now the second half.")
-        page.click(".say button", "Send")
-        page.click(".request .options button", "claude on mini")
-        models.quota = {}
-        models.scripts[HANDED_OVER] = "DO cp half.txt whole.txt\nSAY both halves"
-        check_accessible(page, "phone-item")
-        if page.has(".request button", "Read on"):  # Whether the card fits depends on the fonts.
-            page.click(".request button", "Read on")
-        page.click(".request button", "Answer")
-        page.find(".turn.assistant", "both halves")
-        check_accessible(page, "phone-done")
-        page.click(".detail a", "Diff")
-        page.find(".file", "whole.txt")
-        page.find("p.hint", "These changes are in a copy. Apply them on mini.")
-        page.click(".explained-text summary", "Details")
-        page.find(".explained-text details p", "On mini: hivemesh apply")
-        page.go("inbox")
-        page.find("a.row.task", "Write both halves.")
-        page.click("a.row", "to apply")
-        page.find(".file", "whole.txt")
-        page.click("button", "Create branch")
-        page.find("[role=status]", "It is on the branch hivemesh/")
-        check_accessible(page, "phone-branch")
 
-        ask(scene.mini, "terminal.close_all")
-        page.find(".detail .state", "ended")  # The buttons above the tabs go then, and a click would miss.
-        page.click(".detail a", "Conversation")
-        page.find(".say button", "Continue")
-        page.type(".say textarea", "SAY continued")
-        check_accessible(page, "phone-continue")
-        page.click(".say button", "Continue")
-        page.find(".turn.assistant", "continued")
-
-        browser.emulate(1440, 900)
-        page.log_in(laptop)
-        own = scene.agents["laptop"]
-        own._trust_folder("codex", laptop.user / "shop")
-        own.models.quota = {"5h": (42, int(time.time()) + 3_600), "7d": (91, int(time.time()) + 200_000)}
+def test_a_phone_starts_an_agent_only_in_an_offered_project(page: Page, machines: list[Node]):
+    started = {"node": machines[0].id, "terminal": TERMINAL}
+    replies = {"GET /api/start": {**OFFER, "sandbox": True}, "POST /api/start": started}
+    with as_phone(page, "start"), scripted(page, replies):
         page.go("sessions/new")
-        page.find("option", "shop")
         page.click(".new button", "Codex")
-        page.type("[name=branch]", "fix")
-        page.type("textarea", "SAY at the desk")
-        check_accessible(page, "desk-new")
+        assert [page.has("option", "Another"), page.has("button", "Shell"), page.has("[name=branch]")] == [None] * 3
+        page.type("textarea", "Write both halves.")
+        assert not AXE.exists() or page.violations() == []
         page.click("button", "Start session")
-        page.find(".screen", "at the desk")
+        until("the session is opened", lambda: page.browser.evaluate("location.hash").endswith(f"/{TERMINAL}"))
+        assert posted(page) == [["/api/start", {"agent": "codex", "prompt": "Write both halves.", "project": "k1"}]]
+
+
+def test_the_desk_starts_a_named_agent_in_a_new_work_tree(page: Page, machines: list[Node]):
+    replies = {"GET /api/start": OFFER, "POST /api/start": {"node": machines[0].id, "terminal": TERMINAL}}
+    with scripted(page, replies):
+        page.go("sessions/new")
+        page.type("[name=branch]", "fix")
+        page.type("[name=name]", "checkout")
+        page.click("button", "Start session")
+        until("its terminal is opened", lambda: page.browser.evaluate("location.hash").endswith("/terminal"))
+        assert posted(page) == [
+            ["/api/start", {"agent": "claude", "name": "checkout", "worktree": "fix", "project": "k1"}]
+        ]
+
+
+def test_a_phone_continues_an_ended_session(page: Page, machines: list[Node]):
+    row = ended_copy(page, machines[0], "Continued")
+    route = f"/api/sessions/{row['session']}/continue"
+    replies = {"GET /api/sessions/ended": {"state": row}, f"POST {route}": {"node": row["node"], "terminal": "next"}}
+    with as_phone(page, "start"), scripted(page, replies):
+        page.go(f"sessions/{row['node']}/ended")
+        page.type(".say textarea", "Once more.")
+        assert not AXE.exists() or page.violations() == []
+        page.click(".say button", "Continue")
+        until("the new session is opened", lambda: page.browser.evaluate("location.hash").endswith("/next"))
+        assert posted(page) == [[route, {"prompt": "Once more."}]]
+
+
+def test_a_phone_puts_the_work_of_a_copy_on_a_branch(page: Page, machines: list[Node]):
+    row, route = ended_copy(page, machines[0], "Branched"), f"/api/terminals/{TERMINAL}/branch"
+    replies = {"GET /api/sessions/copy": {"state": row}, f"POST {route}": {"branch": "hivemesh/halves", "notes": []}}
+    with as_phone(page, "start"), scripted(page, replies):
+        page.go(f"sessions/{row['node']}/copy/diff")
+        page.find("p.hint", "These changes are in a copy. Apply them on mini.")
+        assert not page.has("button", "Apply")
+        page.click("button", "Create branch")
+        page.find("[role=status]", "It is on the branch hivemesh/halves on mini.")
+        assert posted(page) == [[route, {}]]
+
+
+def test_spend_shows_each_window_of_a_quota(page: Page):
+    windows = [{"window": "5h", "used_pct": 42}, {"window": "7d", "used_pct": 91}]
+    login = {"title": "Codex", "name": "ana", "machines": ["laptop"], "windows": windows}
+    with scripted(page, {"GET /api/quota": {"logins": [login], "notes": []}}):
         page.go("spend")
-        page.find(".share", "91%")
-        check_accessible(page, "desk-spend")
-        browser.emulate(390, 844)
-        check_accessible(page, "phone-spend")
+        page.find(".share:has(.green)", "5 hours42%")
+        page.find(".share:has(.red)", "Week91%")
+        assert not AXE.exists() or page.violations() == []

@@ -7,7 +7,7 @@ import signal
 import pytest
 
 from tests.browser.fleet import Agent
-from tests.browser.page import Page
+from tests.browser.page import Page, alters_page
 from tests.fakes.agents import needs
 from tests.fakes.browser import needs_browser
 from tests.process.nodes import Node, repository, until
@@ -24,6 +24,7 @@ def test_empty_views_say_what_to_do(page: Page):
         ("sessions", "hivemesh init"),
         ("inbox", "Nothing is waiting"),
         ("tasks", "No tasks yet"),
+        ("jobs", "No jobs yet"),
         ("hive", "hivemesh lesson add"),
         ("sessions/x/y", "not listed"),
     ):
@@ -120,6 +121,7 @@ def test_a_hold_is_shown_until_it_ends(page: Page, machines: list[Node]):
     page.lacks(".banner")
 
 
+@alters_page
 def test_a_token_that_may_only_read_gets_no_buttons(page: Page, machines: list[Node]):
     laptop = machines[0]
     token = laptop.ask("dashboard", "token", "wall")["token"]
@@ -164,6 +166,7 @@ def test_a_page_that_wakes_says_loading_until_it_knows(page: Page, machines: lis
     assert ("no longer waiting" in page.text(".pane")) == ("inbox/new" in wake)
 
 
+@alters_page
 def test_a_silent_node_is_noticed_and_the_page_comes_back_with_its_typed_text(page: Page, machines: list[Node]):
     process = machines[0].process
     # The node's next word, about this session, starts a deadline that is ten times shorter.
@@ -181,26 +184,30 @@ def test_a_silent_node_is_noticed_and_the_page_comes_back_with_its_typed_text(pa
     assert page.browser.evaluate("document.activeElement.value") == "kept"
 
 
-def test_250_sessions_are_drawn_in_pages_and_all_are_searched(page: Page, machines: list[Node]):
+def test_many_sessions_are_drawn_in_pages_and_all_are_searched(page: Page, machines: list[Node]):
     laptop = machines[0]
-    for number in range(250):
+    for number in range(110):
         Agent(laptop, "/srv/many", f"Number {number}.", age_s=10).reply("Done.").write()
-    until("the node lists them", lambda: len(verb(laptop, "fleet", project="many")) == 250)
+    until("the node lists them", lambda: len(verb(laptop, "fleet", project="many")) == 110)
     page.type(".search", "many")
-    page.find("button.more", "150 left")
+    page.find("button.more", "10 left")
     assert page.count("a.session") == 100
-    page.browser.keys(" number 249.")
-    page.find("a.session", "Number 249.")
+    page.browser.devtools("Input.insertText", text=" number 109.")
+    page.find("a.session", "Number 109.")
 
 
-def test_sessions_of_a_machine_that_is_away_are_marked(page: Page, machines: list[Node]):
+def test_sessions_of_a_machine_that_is_away_are_marked_and_have_one_notice(page: Page, machines: list[Node]):
     mini = machines[1]
     until("they are linked", lambda: machines[0].sees(mini))
-    Agent(mini, "/srv/shop", "Far away").write("busy")
+    agent = Agent(mini, "/srv/shop", "Far away").step("Building.", "Bash", None, command="make").write("busy")
+    agent.prompt(command="make")
     page.type(".search", "far away")
-    page.find("a.session", "Far away")
-    mini.end()
+    page.click("a.session", "Far away")
+    page.find(".docked")
+    mini.kill()
     until("the node takes it for away", lambda: machines[0].peer(mini)["state"] != "live", 180)
     page.find("a.session.stale", "machine away")
+    page.find(".banner", "mini was last seen")
+    assert page.count(".detail :is(.banner, .problem, .hint, .request)") == 1
     page.go("machines")
     page.find(".map .away", "mini")

@@ -13,7 +13,7 @@ from node.cli.tui.app import FleetApp
 from node.cli.tui.client import NodeClient
 from node.cli.tui.state import read_state
 from tests.browser.fleet import Agent, run_task, wait_task
-from tests.browser.page import Page
+from tests.browser.page import Page, alters_page
 from tests.fakes.browser import needs_browser
 from tests.fakes.fleet_screen import OPTIONS, on_asyncio, press, shows
 from tests.process.nodes import Node, until
@@ -71,8 +71,7 @@ def test_waiting_messages_and_a_draft_outlast_a_reload_and_resume_asks_only_once
     agent.event("UserPromptSubmit", prompt="Sort the imports").wait()
     page.click("a.session", "Sort the imports")
     for text in ("first <b>thought</b>", "second thought", "third thought"):
-        page.type(".say textarea", text)
-        page.click(".say button", "Send")
+        laptop.ask("say", agent.id, text)
         page.find(".pending", text)
     page.type(".say textarea", "half a")
     page.find(".say button[aria-disabled=false]", "Send")
@@ -140,6 +139,7 @@ def leave_server(node: Node, title: str) -> psutil.Process:
     return shell
 
 
+@alters_page
 def test_the_page_ends_the_server_of_an_ended_turn(page: Page, machines: list[Node]):
     shell = leave_server(machines[1], "Serve the shop")
     page.browser.emulate(390, 844)

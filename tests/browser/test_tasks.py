@@ -6,11 +6,11 @@ from collections.abc import Iterator
 
 import pytest
 
-from tests.browser.fleet import Agent, run_task, shop, start_machines, wait_task
+from tests.browser.fleet import run_task, shop, start_machines, wait_task
 from tests.browser.page import AXE, Page
-from tests.fakes.browser import ENTER, ESCAPE, needs_browser
+from tests.fakes.browser import ESCAPE, needs_browser
 from tests.process.jobs import JobModels, job_models, with_agents
-from tests.process.nodes import Network, Node, repository, until
+from tests.process.nodes import Network, Node, repository
 from tests.process.prompts import verb
 
 pytestmark = needs_browser
@@ -62,26 +62,10 @@ def test_of_5_mb_of_output_the_page_holds_one_window(page: Page, machines: list[
 def test_notes_on_a_diff_go_to_the_agent_as_one_message(page: Page, machines: list[Node], models: JobModels):
     laptop = machines[0]
     folder = shop(laptop)
-    Agent(laptop, folder, "Work in the shop").write("idle")
-    page.find("a.session", "Work in the shop")
-    page.browser.keys("3")
-    page.find("h1", "Tasks")
-    page.browser.keys("n")
-    page.click(".choice button", "Claude Code")
-    page.type("textarea", f"DO printf 'two\\nthree\\n' > a.txt; echo >> prices.py{ENTER}SAY changed")
-    page.click("[name=machine] option", "mini")
-    page.click("[name=project] option", "shop")
-    page.click("button", "Start task")
-    for question in ("install its dependencies", "without prompts"):
-        page.find(".asked", question)
-        page.click(".asked button", "No")
-    until(
-        "the agent has ended",
-        lambda: (
-            page.has(".detail .badge", "done")
-            or (page.has(".detail .request:not(.over)") and page.click(".detail .request button", "Allow"))
-        ),
-    )
+    script = "DO printf 'two\\nthree\\n' > a.txt; echo >> prices.py\nSAY changed"
+    laptop.run("delegate", "mini", "--agent", "claude", "--allow", "Bash", script, cwd=folder)
+    page.go(f"tasks/{verb(laptop, 'tasks')[0]['task']}")
+    page.find(".detail .turn", "changed")
     page.click(".detail a", "Diff")
     page.click(".code.removed", "one")
     page.browser.keys(f"keep this{ESCAPE}")
@@ -117,7 +101,9 @@ def test_a_follow_up_is_applied_with_the_earlier_task_and_with_markers_after_a_y
 
 
 def test_a_refused_task_says_why_and_keeps_what_was_typed(page: Page):
-    page.go("tasks/new")
+    page.browser.keys("3")
+    page.find("h1", "Tasks")
+    page.browser.keys("n")
     page.type("textarea", "true")
     page.type("input[placeholder*='30m']", "soon")
     page.click("button", "Start task")

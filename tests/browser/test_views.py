@@ -63,31 +63,23 @@ def visit_all(page: Page, day):
 
 
 @needs_axe
-@pytest.mark.parametrize(("width", "scheme"), [(1440, "light"), (360, "dark")])
-def test_axe_finds_nothing_in_any_view(page: Page, day, width: int, scheme: str):
-    page.browser.emulate(width, 900, scheme)
-    found = {place: page.violations() for place in visit_all(page, day)}
+@pytest.mark.parametrize(
+    ("scheme", "widths"), [("light", [768, 1024, 1200, 2560, 1440]), ("dark", [360])], ids=["computer", "phone"]
+)
+def test_each_view_fits_the_screen_and_axe_finds_nothing(page: Page, day, scheme: str, widths: list[int]):
+    page.browser.emulate(widths[-1], 900, scheme)
+    found: dict[str, list[str]] = {}
+    for place in visit_all(page, day):
+        for width in widths:
+            page.browser.emulate(width, 900, scheme)
+            page.browser.evaluate(REDRAW)
+            found[f"too wide: {place} at {width}"] = page.browser.evaluate(OVERFLOWING)
+        found[place] = page.violations()
     page.browser.keys("?")
     page.find("dialog", "Keyboard")
     found["help"] = page.violations()
     page.browser.keys(ESCAPE)
-    page.click('[aria-label="Log out"]')
-    page.confirm()
-    page.find(".gate")
-    found["logged out"] = page.violations()
     assert {place: faults for place, faults in found.items() if faults} == {}
-
-
-@pytest.mark.parametrize("widths", [[360], [768, 1024, 1200, 2560]], ids=["phone", "computer"])
-def test_no_view_is_wider_than_the_screen(page: Page, day, widths: list[int]):
-    page.browser.emulate(widths[0], 900)
-    found = {}
-    for place in visit_all(page, day):
-        for width in widths:
-            page.browser.emulate(width, 900)
-            page.browser.evaluate(REDRAW)
-            found[place, width] = page.browser.evaluate(OVERFLOWING)
-    assert {where: wide for where, wide in found.items() if wide} == {}
 
 
 def test_the_map_shows_a_relay_and_the_plots_agree_with_spend(page: Page, machines: list[Node]):
@@ -118,4 +110,14 @@ def test_the_keyboard_reaches_views_rows_search_and_theme(page: Page):
     dark = page.browser.evaluate(colour)
     page.browser.keys("t")
     assert page.browser.evaluate(colour) != dark
-    page.browser.evaluate("localStorage.clear()")
+    page.browser.evaluate("(localStorage.removeItem('hivemesh.theme'), delete document.documentElement.dataset.theme)")
+
+
+@needs_axe
+def test_axe_finds_nothing_after_a_logout(page: Page):
+    page.click('[aria-label="Log out"]')
+    page.confirm()
+    page.find(".gate")
+    for width, scheme in ((1440, "light"), (360, "dark")):
+        page.browser.emulate(width, 900, scheme)
+        assert page.violations() == []
