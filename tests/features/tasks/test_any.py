@@ -416,3 +416,46 @@ def test_a_task_for_a_removed_machine_is_not_offered_a_retry(pool: Pool) -> None
     item = pool.item("a task for spare did not finish: lost")
     assert item["command"].endswith(f"hivemesh show {task[:12]}")
     assert laptop.fault("task", "retry", task, code=2)["message"] == "spare was removed from this mesh"
+
+
+def test_only_this_machine_retries_from_the_inbox_and_only_what_never_started(pool: Pool, tmp_path: Path) -> None:
+    starts = tmp_path / "starts"
+    pool.send("tower", "--", "sh", "-c", f"echo x >> {starts}; exit 1")
+    pool.full.add("mini")
+    refused = pool.send("mini", "--", "true")
+    item = pool.item("2 tasks did not finish")
+    until("tower lists it", lambda: item["id"] in str(pool.tower.ask("inbox")))
+    assert pool.tower.fault("inbox", "answer", item["id"], "retry", code=5)["reason"] == "not_named"
+    pool.full.clear()
+    pool.laptop.run("inbox", "answer", item["id"], "retry")
+    assert pool.reaches(refused, "done")["attempt"] == 2
+    assert starts.read_text() == "x\n"
+
+
+def test_several_ids_give_the_worst_exit_code_and_a_wrong_one_stops_no_other(pool: Pool) -> None:
+    bad, running = pool.send("tower", "--", "sh", "-c", "exit 7"), pool.occupy("mini")
+    error, _ = pool.laptop.lines("task", "cancel", "zzzzzzzz", running, code=2)
+    assert "zzzzzzzz" in error["error"]["message"]
+    lines = pool.laptop.run("wait", bad, running, code=130).out.splitlines()
+    assert lines == [f"{bad[:12]} failed on tower", f"{running[:12]} cancelled on mini"]
+
+
+def test_a_missing_program_is_looked_for_elsewhere_but_no_started_command_runs_again(pool: Pool) -> None:
+    for command, attempts in ((["no-such-tool"], 2), (["sh", "-c", "no-such-tool"], 1)):
+        assert pool.laptop.lines("run", "any", "--", *command, code=127)[-1]["attempt"] == attempts
+
+
+def test_an_agents_task_goes_to_a_machine_with_room(pool: Pool) -> None:
+    pool.full.add("mini")
+    row = pool.laptop.lines("delegate", "any", "--agent", "claude", "--no-tree", "tidy up")[-1]
+    assert (row["name"], row["message"]) == ("tower", "done")
+
+
+def test_a_timeout_over_the_workers_limit_starts_nothing(pool: Pool) -> None:
+    pool.mini.ask("config", "set", "tasks.timeout_s", "4h")
+    try:
+        for options in ((), ("--detach",)):
+            ran = pool.laptop.run("run", "mini", *options, "--timeout", "12h", "--", "echo", "started", code=125)
+            assert (ran.out, "ends tasks after 4h; use --timeout 4h" in " ".join(ran.err.split())) == ("", True)
+    finally:
+        pool.mini.ask("config", "unset", "tasks.timeout_s")

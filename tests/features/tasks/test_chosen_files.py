@@ -259,3 +259,24 @@ def test_the_hint_after_a_failure_names_all_builds_and_no_other_folder(person: P
     said = person.sh(top, "cat a/dist/a.js", "--no-ignored", code=1).err.splitlines()
     assert said[-1].endswith("; add --with a/dist --with b/dist")
     assert "--with" not in person.sh(top, "true", "--no-ignored").err
+
+
+def test_a_build_with_a_withheld_value_stays_here_and_a_failure_names_the_way_to_send_it(person: Person):
+    top = person.project("held", {}, "dist .env")
+    write(top, {".env": "URL=https://example.org/v1\n", "dist/b.js": "'https://example.org/v1'"})
+    assert "task files --send dist" in person.sh(top, "cat dist/b.js", code=1).err
+
+
+def test_a_no_while_the_worker_is_away_deletes_its_copy_once_it_is_back(person: Person):
+    laptop, mini = person.laptop, person.mini
+    top = person.project("away", {}, "*.csv")
+    write(top, {"a.csv": "Narwhal8Horn"})
+    person.sh(top)
+    mini.end()
+    until("it is away", lambda: not laptop.sees(mini))
+    ran = laptop.run("task", "files", "--keep", "a.csv", cwd=top)
+    assert "mini was not reached" in ran.out + ran.err
+    assert has_trace(mini, "Narwhal8Horn")
+    mini.up("--runs", "mine", listen=mini.facts["listen"][0])
+    until("it is back", lambda: laptop.sees(mini))
+    until("the copy is gone", lambda: not has_trace(mini, "Narwhal8Horn"))

@@ -121,3 +121,20 @@ def test_a_yes_to_a_secret_is_none_to_a_large_file(person: Person):
     write(top, {"credentials.json": "1", "dump": "0" * 11_000_000})
     person.answers = ["\n", "y\n", "n\n"]
     assert person.files(top) == {"credentials.json"}
+
+
+def test_a_script_stops_without_an_answer_and_its_flag_sends_no_secret(person: Person):
+    person.is_typing = False
+    top = person.project("unanswered", {}, "data .env")
+    write(top, {"data/a": "1", ".env": "A=1"})
+    assert "--send-ignored" in person.sh(top, "true", "--yes", code=125).err
+    assert listed(person, top, "--send-ignored") == ["data/a"]
+    assert "is no file or folder" in person.laptop.run("task", "files", "--keep", "gone.txt", cwd=top, code=2).err
+
+
+def test_a_flag_of_a_script_does_not_undo_a_no(person: Person):
+    person.is_typing = False
+    top = person.project("refused", {}, "data")
+    write(top, {"data/a": "1"})
+    person.laptop.run("task", "files", "--ignored", "no", cwd=top)
+    assert listed(person, top, "--send-ignored", "--yes") == []

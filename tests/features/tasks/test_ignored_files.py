@@ -373,3 +373,20 @@ def test_each_step_sees_the_files_of_the_same_steps_in_place_or_has_named_them(f
             path = line.partition("|")[0]
             assert path in UNSENT or "../outside" in line, f"{line} after {history}: {ran.out}{ran.err}"
             assert path in named, f"{line} after {history}: {ran.err}"
+
+
+def test_a_split_run_names_a_file_that_only_one_part_started_with(fleet: Fleet):
+    top = fleet.project("one-part", {}, "gen.py")
+    fleet.sh(top, "echo 1 >gen.py")
+    notes = fleet.sh(top, ": $HIVEMESH_SHARD", "--split", on="mini,tower").err
+    assert "did not start from the same ignored files: gen.py (only on mini 1/2)\n" in notes
+
+
+def test_a_runs_change_of_an_agreed_file_is_saved_before_a_newer_copy_replaces_it(fleet: Fleet):
+    top = fleet.project("replaced", {"shop.db": "home\n"})
+    fleet.agree(top, "shop.db")
+    fleet.sh(top, "echo only there >shop.db")
+    write(top, {"shop.db": "new\n"})
+    ran = fleet.sh(top, "cat shop.db")
+    assert (ran.out, "saved for undo on mini, since a run changed it there" in ran.err) == ("new\n", True)
+    assert "only there\n" in [path.read_text() for path in fleet.mini.home.glob("undo/**/shop.db")]

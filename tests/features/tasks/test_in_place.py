@@ -114,3 +114,10 @@ def test_modes_follow_those_at_home(person: Person, top: Path, monkeypatch: pyte
 def test_without_its_record_a_workspace_is_not_used(person: Person, top: Path):
     (kept_tree(person, top).parent / "in-place").unlink()
     assert person.files(top, "--no-ignored") == set()
+
+
+def test_a_file_that_was_changed_between_runs_is_saved_and_reset(person: Person, top: Path):
+    (kept_tree(person, top) / "data/deep/b").write_text("by hand")
+    ran = person.sh(top, "cat data/deep/b")
+    assert (ran.out, "changed between runs are reset: data/deep/b" in ran.err) == ("walrus-b", True)
+    assert "by hand" in saved(person)

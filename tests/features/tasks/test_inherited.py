@@ -217,3 +217,20 @@ def test_a_missing_build_behind_a_workspaces_link_is_named(fleet: Fleet):
     (top / "node_modules/codec").symlink_to("../packages/codec")
     script = "echo Error: Cannot find module \\'$PWD/node_modules/codec/dist/index.js\\'; false"
     assert "add --with packages/codec/dist" in fleet.sh(top, script, code=1).err
+
+
+def test_parts_that_write_one_report_are_warned(fleet: Fleet):
+    top = fleet.project("shared-report", {}, IGNORED)
+    script = "mkdir -p reports; echo $HIVEMESH_SHARD >reports/all.xml"
+    notes = fleet.sh(top, script, "--split --parts 2 --artifact reports").err
+    assert re.findall("warning: ([^,]*)", notes) == ["several parts wrote reports/all.xml"]
+    assert len(re.findall(r"(?m)^  hivemesh .*apply ", notes)) == 2
+
+
+def test_a_file_of_an_earlier_run_does_not_replace_a_newer_one_without_a_yes(fleet: Fleet):
+    top = fleet.project("newer", {}, IGNORED)
+    fleet.sh(top, "mkdir reports; echo there >reports/old")
+    fleet.sh(top, "echo there >reports/own")
+    write(top, {"reports/old": "here\n"})
+    refusal = fleet.laptop.fault("apply", last_task(fleet), "--artifact", "reports", cwd=top, code=5)
+    assert (refusal["reason"], (top / "reports/old").read_text()) == ("needs_yes", "here\n")

@@ -137,3 +137,18 @@ def test_doctor_names_a_branch_with_a_snapshot_and_a_returned_ref_leaves_the_clo
         row["found"] for row in call(find_home(str(laptop.home), {}), replies.DOCTOR) if row["check"] == "branches"
     ]
     assert (str(top) in found, found.endswith(": leaky")) == (True, True)
+
+
+def test_a_result_waits_outside_the_clone_until_it_is_dismissed_and_deleted(laptop: Node) -> None:
+    top = repository(laptop, "waits")
+    (top / "notes.txt").write_text("private\n")
+    before = objects(laptop, top)
+    task = run(laptop, top, "touch a")
+    assert (git(laptop, top, "for-each-ref", "refs/hivemesh"), objects(laptop, top)) == ("", before)
+    assert "left changes" in laptop.run("inbox").out
+    assert laptop.ask("inbox", "dismiss", task[:8]) == {"dismissed": [task]}
+    assert "no result" in laptop.fault("inbox", "dismiss", task, code=2)["message"]
+    blob = git(laptop, top, "hash-object", "notes.txt").strip()
+    assert git(laptop, store_of(laptop.home, top), "show", blob) == "private\n"
+    laptop.run("self", "disk", "--free", "tasks", "--project", "waits", "--yes")
+    assert not store_of(laptop.home, top).exists()

@@ -381,3 +381,10 @@ def test_a_failure_that_names_a_variable_of_the_sandboxs_proxy_is_explained(flee
     person.asked.clear()
     assert "sets HTTP_PROXY and its like for its own proxy; --as-me" in fleet.sh(top, test, code=1).err
     assert not person.asked
+
+
+def test_a_command_starts_in_a_sent_folder_only_if_that_has_no_more_at_home(fleet: Fleet):
+    top = fleet.project("empty", {"out/a.o": ""})
+    write(top, {"logs/.gitkeep": "", "out/.gitkeep": ""})
+    assert there(fleet, top / "logs", "ls -A") == (0, ".gitkeep\n")
+    assert there(fleet, top / "out", "ls -A") == (125, "")

@@ -361,3 +361,36 @@ def test_a_typed_run_installs_a_project_without_a_build_system_if_it_is_installe
     assert person.sh(top, "cat .venv/calls").out == "install click\n"
     write(top, {"a.egg-info/PKG-INFO": ""})
     assert person.sh(top, "cat .venv/calls").out.endswith("install click\ninstall --no-deps -e .\n")
+
+
+def test_a_link_out_of_the_folder_goes_without_its_target_and_what_stays_is_named(person: Person):
+    top = person.project("leaving", {}, "link other huge")
+    write(top, {"other/.git/HEAD": "1", "huge/a": "", "../beside/key": "Dugong3Reef"})
+    os.truncate(top / "huge/a", FOLDER_BYTES_MAX + 1)
+    (top / "link").symlink_to("../beside")
+    ran = person.sh(top, "ls; cat link/key", code=1)
+    assert ran.out.split() == ["a.txt", "link"]
+    assert "not sent: huge/ (too large); other/ (another repository)\n" in ran.err
+
+
+def test_output_whose_fetch_was_refused_is_saved_before_the_next_run(person: Person):
+    top = person.project("unwritten", {}, "out")
+    task = person.sh(top, "mkdir out; echo 1 >out/model; echo {} >out/package.json", "-d").out.strip()
+    person.laptop.run("wait", task)
+    assert person.laptop.fault("apply", task, "--artifact", "out", cwd=top, code=5)["reason"] == "runs_later"
+    person.sh(top, "echo 2 >out/model")
+    person.laptop.run("apply", task, "--artifact", "out/model", cwd=top)
+    assert (top / "out/model").read_text() == "1\n"
+
+
+def test_packages_that_differ_from_those_at_home_are_named_and_their_names_stay_here(person: Person):
+    site = ".venv/lib/python3/site-packages"
+    # The project's own venv.py stands in for Python's, so that nothing is downloaded.
+    install = f"mkdir -p .venv/bin {site}/zebra-1.0.dist-info; touch .venv/pyvenv.cfg; ln -s /bin/true .venv/bin/pip"
+    files = {"requirements.txt": "zebra\n", "venv.py": f"import os; os.system({install!r})"}
+    top = person.project("packages", files, ".venv")
+    write(top, {f"{site}/{name}.dist-info/METADATA": "" for name in ("zebra-2.0", "narwhal-1.0")})
+    write(top, {".venv/pyvenv.cfg": ""})
+    notes = person.sh(top).err
+    assert "packages on mini differ from your .venv: zebra (1.0, here 2.0), narwhal (missing there)" in notes
+    assert b"narwhal" not in person.mini.bytes_at_rest()

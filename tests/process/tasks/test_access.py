@@ -276,3 +276,25 @@ def test_without_the_right_to_a_shell_a_flag_waits_or_is_refused_and_a_stored_po
     finally:
         mini.run("config", "set", "terminals.allow", "mine")
     scene.laptop.run("wait", task)
+
+
+@pytest.mark.parametrize(
+    ("line", "cause", "flags"),
+    [
+        ("echo port {port}: Connection refused", "port {port} listens", "--reach {port}"),
+        ("cat ~/absent ~/data.csv", "~/data.csv exists", "--as-me"),
+        ("set -u; (echo $SDK_ROOT)", "SDK_ROOT is set", "--as-me"),
+    ],
+    ids=["port", "home", "variable"],
+)
+def test_a_failure_names_what_the_sandbox_hides_and_its_flag(scene: Scene, line: str, cause: str, flags: str):
+    script = f"{line.format(port=scene.port)}; exit 1"
+    last = scene.run(scene.laptop.user, "--", "bash", "-c", script, code=1).err.splitlines()[-1]
+    assert cause.format(port=scene.port) in last
+    assert f"add {flags.format(port=scene.port)}" in last
+
+
+def test_neither_an_agent_nor_isolated_code_learns_what_the_sandbox_hides(scene: Scene):
+    for options, environ in (((), AGENT), (("--isolated",), {})):
+        ran = scene.run(scene.laptop.user, *options, "--", "sh", "-c", "cat ~/data.csv", code=1, **environ)
+        assert ran.err.endswith("with exit code 1\n")

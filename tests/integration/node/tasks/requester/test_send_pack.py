@@ -143,3 +143,23 @@ async def test_each_small_pack_completes_the_one_before(tmp_path: Path, keep_dir
         sh(tmp_path / "there", "rev-list", "--objects", "--quiet", commit)
         assert not earlier or len(data) < 3_000, edit
         earlier[bytes.fromhex(commit)] = sent
+
+
+async def test_a_waiting_task_survives_a_rebase_and_gc(tmp_path: Path):
+    shop = make(tmp_path / "shop", {"a": "as sent\n"})
+    fleet = Fleet(tmp_path / "fleet")
+    laptop, mini = fleet.machine("laptop"), fleet.machine("mini")
+    with trio.fail_after(120):
+        async with laptop.up() as asks:
+            task = (await asks.start(RunRequest(mini.node, ["cat", "a"], cwd=shop, detach=True))).task
+            (shop / "a").write_text("rewritten\n")
+            sh(shop, "commit", "-qam", "rewritten", "--amend")
+            sh(shop, "reflog", "expire", "--expire=now", "--all")
+            sh(shop, "gc", "-q", "--prune=now")
+            await tidy_stores(asks.context)
+            async with mini.up():
+                assert (await asks.wait_final(task.key)).state == "done"
+                assert [piece.data async for piece in asks.follow(task.key)] == [b"as sent\n"]  # type: ignore[union-attr]
+            shutil.rmtree(asks.context.folder_of(task.key))
+            await tidy_stores(asks.context)
+            assert list_stores(laptop.folder) == []

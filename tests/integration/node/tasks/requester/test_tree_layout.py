@@ -191,3 +191,10 @@ async def test_under_a_strict_umask_only_a_key_stays_private(tmp_path: Path, sho
         (shop / name).chmod(0o600)
     async with pair(tmp_path) as two:
         assert {"./src/id_rsa 0o100600", "./src/a 0o100644"} <= await modes_there(two, shop, umask=0o077)
+
+
+async def test_a_private_file_is_private_there_until_that_changes_at_home(tmp_path: Path, shop: Path):
+    async with pair(tmp_path) as two:
+        for line in ("chmod 640 src/a; chmod 700 bin/run", "chmod -R go+rX *; chmod 750 src"):
+            await trio.run_process(["sh", "-ec", line], cwd=shop)
+            assert await modes_there(two, shop, workspace="warm") == modes_here(shop)

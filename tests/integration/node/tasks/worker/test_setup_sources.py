@@ -60,3 +60,13 @@ async def test_uv_run_goes_on_with_a_lock_file_that_is_out_of_date(tmp_path: Pat
         over, output = await two.run(folder, "env", "A=1", "uv", "run", "main.py", auto_setup=FORCED)
         assert (over.exit_code, "the task continues without it" in output) == (0, True), output
         assert (await two.run(folder, "python", "main.py", auto_setup=FORCED))[0].reason == "setup"
+
+
+async def test_a_linked_script_runs_again_for_a_new_file_in_a_folder_that_it_reads(tmp_path: Path):
+    script = "echo setup; mkdir .venv; find parts -type f | sort | xargs cat >.venv/all\n"
+    folder = make(tmp_path / "shop", {"bin/setup": script, "parts/a": "a", "app": "1", ".hivemesh/README": ""})
+    (folder / ".hivemesh/setup").symlink_to("../bin/setup")
+    async with pair(tmp_path, sandbox="off") as two:
+        for edit, expected in (({}, "setup\na"), ({"app": "2"}, "a"), ({"parts/deep/c": "c"}, "setup\nac")):
+            write(folder, edit)
+            assert (await two.run(folder, "cat", ".venv/all"))[1] == expected, edit

@@ -266,3 +266,13 @@ def test_a_list_opens_the_small_folders():
     paths = ["pay.csv", "data/a", "data/empty/", *(f"apps/{app}/dist/{number}" for app in "ab" for number in range(50))]
     rows = {row["path"]: row["files"] for row in fold_paths(paths)}
     assert rows == {"apps/a/dist/": 50, "apps/b/dist/": 50, "data/a": 1, "data/empty/": 1, "pay.csv": 1}
+
+
+@pytest.mark.parametrize(
+    "before", ["".join(f"KEY_{n}=Seal{n}Fin\n" for n in range(501)), "# a comment\n" * 6_000], ids=["many", "long"]
+)
+def test_a_value_past_the_limits_of_the_search_keeps_its_build_here(tmp_path: Path, before: str):
+    ignored = {".env": f"{before}VITE_MAPS_KEY=Orca5Fin\n".encode(), "dist/a.js": b"key='Orca5Fin'"}
+    project(tmp_path, {"a.ts": b""}, ignored)
+    folder = choose(tmp_path)
+    assert (folder.files, "dist/" in folder.left_out) == ({}, True)

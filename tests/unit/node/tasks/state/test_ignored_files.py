@@ -28,3 +28,16 @@ def test_a_file_that_has_just_left_the_tree_is_not_read_through_a_link(tmp_path:
     assert find_ignored(place.parent, ["settings"], {}, lambda path: False)["settings"].content
     place.symlink_to(place.rename(tmp_path / "outside"))
     assert not find_ignored(place.parent, ["settings"], {}, lambda path: False)["settings"].content
+
+
+def test_a_folder_that_is_not_searched_is_listed_as_unread(tmp_path: Path, monkeypatch: pytest.MonkeyPatch):
+    monkeypatch.setattr(ignored_files, "FOLDER_FILES_MAX", 2)
+    write(tmp_path, dict.fromkeys(["many/a", "many/b", "many/c", "clone/.git/HEAD", "few/a", "few/b"], "1"))
+    found = find_ignored(tmp_path, ["many/", "clone/", "few/"], {}, lambda path: False)
+    is_read = {path: bool(file.content) for path, file in found.items()}
+    assert is_read == {"many/": False, "clone/": False, "few/a": True, "few/b": True}
+
+
+def test_the_files_of_an_editor_are_left_out_but_not_a_namesake(tmp_path: Path):
+    write(tmp_path, {"tags": "!_TAG_FILE_FORMAT", "own/tags": "red, green", "own/.app.py.swp": "1"})
+    assert list(find_ignored(tmp_path, ["tags", "own/"], {}, lambda path: False)) == ["own/tags"]

@@ -219,3 +219,20 @@ async def test_a_cancel_during_the_checkout_keeps_it(tmp_path: Path, monkeypatch
             await two.asks.cancel(task.key)
             await two.asks.wait_final(task.key)
         assert (await warm(two, folder))[1] == "xx"
+
+
+async def test_an_agent_gets_neither_the_persons_workspace_nor_that_of_another_session(tmp_path: Path):
+    folder = make(tmp_path / "shop", PLAIN)
+    async with pair(tmp_path, sandbox="off") as two:
+        for agent in (None, CallingAgent((1, 1), session="one"), CallingAgent((1, 1), session="two")):
+            assert (await warm(two, folder, calling_agent=agent))[1] == "x"
+        with pytest.raises(Usage, match="--warm needs a git repository"):
+            await warm(two, folder, tree=False)
+
+
+async def test_no_leftover_of_a_run_enters_the_cache_of_its_setup(tmp_path: Path):
+    folder = make(tmp_path / "shop", FILES)
+    async with pair(tmp_path, sandbox="off") as two:
+        assert (await warm(two, folder, "echo left >app/node_modules/one"))[1] == "setting up\n"
+        assert (await warm(two, folder, "cat app/node_modules/one", workspace=""))[1] == "dependency\n"
+        assert (await warm(two, folder, "true", workspace="fresh"))[1] == "setting up\n"
