@@ -10,6 +10,7 @@ from pathlib import Path
 import pytest
 
 from tests.features.fleet import open_fleet
+from tests.features.sessions.test_fleet import write_session
 from tests.process.coordination import Fleet, operate
 from tests.process.nodes import Node, git, until
 
@@ -103,3 +104,26 @@ def test_a_role_and_its_mail_stay_in_their_repository_also_on_another_machine(fl
     assert impl.id in laptop.fault("mail", "send", "impl", "for whom?", code=2)["hint"]
     laptop.run(*shlex.split(laptop.fault("mail", "role", "free", "impl", code=2)["hint"].rpartition("hivemesh ")[2]))
     assert len(operate(laptop, "role.list")) == 1
+
+
+def test_a_share_of_two_namesakes_shows_nothing_until_one_is_chosen(fleet):
+    laptop = fleet.nodes[0]
+    desk = laptop.network.node("desk").up()
+    laptop.network.pair(laptop, desk, "--for", "ben")
+    acme, globex = make(laptop, "acme/wiki"), make(laptop, "globex/wiki")
+    for name, folder in (("of-acme", acme), ("of-globex", globex)):
+        write_session(laptop, name, folder, "work")
+
+    def seen(node: Node) -> set[str]:
+        return {row["session"] for row in operate(node, "fleet", all=True, project="wiki")}
+
+    until("both are listed", lambda: len(seen(laptop)) == 2)
+    warning = laptop.run("share", "add", "wiki", "--with", "ben").err
+    assert " rule assign " in " ".join(warning.split())
+    until("status asks", lambda: questions(laptop, "wiki"))
+    assert seen(desk) == set()
+    assert laptop.ask("rule", "assign", str(acme))["shares"] == 1
+    until("Ben sees the chosen one", lambda: seen(desk) == {"of-acme"})
+    assert questions(laptop, "wiki") == []
+    laptop.run("share", "add", "wiki", "--with", "ben", "--see", "detail", cwd=globex)
+    until("Ben sees the other one", lambda: seen(desk) == {"of-globex"})

@@ -13,7 +13,7 @@ from xml.etree import ElementTree
 import pytest
 
 from tests.fakes.conversation import KEY, shop_session
-from tests.fakes.transcripts import Claude
+from tests.fakes.transcripts import Claude, Codex
 from tests.features.fleet import open_network
 from tests.features.sessions.test_fleet import Agent, now_ms
 from tests.process.nodes import Network, Node, repository, until
@@ -149,3 +149,23 @@ def test_a_period_a_wrong_name_and_an_existing_file(world: World, tmp_path: Path
     assert (
         world.mini.ask("session", "record", "shop", "a.svg", "--until", "2h", "--yes", cwd=tmp_path)["highlights"] == 6
     )
+
+
+def test_a_conversation_of_many_pages_and_one_of_codex_arrive_whole(world: World, tmp_path: Path) -> None:
+    made, codex = Claude("long-1", at_ms=now_ms() - 86_400_000), Codex("count", at_ms=now_ms() - 60_000)
+    for number in range(210):
+        made.prompt(f"prompt {number}")
+        made.result(made.call("Bash", {"command": f"make {number}"}), f"made {number} " + "and more " * 100)
+    made.at_ms = now_ms()
+    made.reply()
+    made.write(world.mini.user / ".claude")
+    codex.start("count the files")
+    codex.output(codex.call("ls | wc -l"), "Process exited with code 0\nOutput:\n12")
+    codex.reply("There are twelve.")
+    codex.write(world.mini.user / ".codex")
+    wanted = {"long-1", codex.session}
+    until("they are listed", lambda: wanted <= {row["session"] for row in world.laptop.ask("fleet", "--all")})
+    text = world.laptop.ask("session", "export", "long-1", "--tool-output")["text"]
+    assert all(f"prompt {number}\n" in text and f"made {number} " in text for number in range(210))
+    world.laptop.run("session", "record", codex.session, "b.cast", cwd=tmp_path)
+    assert all(words in (tmp_path / "b.cast").read_text() for words in ("count the files", "ls | wc -l", "twelve"))

@@ -180,3 +180,18 @@ def test_mistakes_are_named(world: World) -> None:
     ):
         with pytest.raises(NodeError, match=said):
             op(world.laptop, verb, **{"project": PROJECT} | args)
+
+
+def test_a_share_lets_a_person_look_but_not_answer_say_or_read(world: World) -> None:
+    laptop, desk = world.laptop, world.desk
+    assert "from all your machines" in laptop.run("share", "add", PROJECT, "--with", "Ben", "--see", "cost").out
+    assert laptop.run("share", "list").out.splitlines()[1].split()[2:4] == ["cost", "active"]
+    assert canaries(until("the session", lambda: desk.run("session", "show", "canary-s", code=None).out)) == DETAIL
+
+    def reason(*words: str) -> str | None:
+        return json.loads(desk.run("--json", *words, code=None).out)["error"].get("reason")
+
+    until("its turns are refused", lambda: reason("session", "show", SESSION, "--turns") == "shared")
+    until("a message is refused", lambda: reason("say", SESSION, "hello") == "shared")
+    assert op(desk, "inbox") == op(desk, "share.list") == []
+    assert "no longer shared with ben~" in laptop.run("share", "remove", PROJECT).out

@@ -25,6 +25,7 @@ from node.base.messages import say as wire
 from node.base.operations.caller import ProcessKey
 from node.hooks.event import HookEvent, HookReply
 from node.hooks.marks import Marks, is_marked
+from node.hooks.protocol import MOD_FAILED, MOD_OFF
 from node.sessions.delivery.mods import Mods
 from node.sessions.delivery.service import CONTINUED_MAX, Delivery, SenderRank
 from node.sessions.say import store
@@ -400,3 +401,104 @@ async def test_a_session_that_runs_without_hooks_takes_only_what_is_typed(machin
     assert not machine.say.messages.waiting()
     machine.say.use_typist(SimpleNamespace(way=lambda key, sender, phone: TYPED))
     assert (await machine.say.queue("claude", "s", "one", **PERSON)).state == "queued"
+
+
+@pytest.mark.parametrize(
+    ("consent", "source", "is_asked"),
+    [(None, PERSON, True), (False, PERSON, False), (True, PERSON, False), (None, {"sender": bytes(16)}, False)],
+)
+async def test_consent_to_the_mod_is_asked_for_only_by_a_persons_reply_while_it_is_undecided(
+    machine: Machine, consent: Any, source: dict[str, Any], is_asked: bool
+):
+    machine.uses_mod, machine.say.ask_consent = consent, AsyncMock()
+    machine.say.use_typist(NO_TYPIST)
+    await machine.say.queue("claude", "s", "Yes", **source)
+    assert machine.say.ask_consent.await_count == is_asked
+
+
+async def test_a_no_to_the_mod_ends_its_waiting_listener(machine: Machine, nursery: trio.Nursery):
+    async def listen() -> None:
+        replies.append(await machine.mods.listen(LISTENING))
+
+    replies: list[HookReply] = []
+    machine.uses_mod = True
+    nursery.start_soon(listen)
+    await wait_all_tasks_blocked()
+    for machine.uses_mod, wanted in ((True, []), (False, [HookReply(MOD_OFF)])):
+        machine.mods.end_if_refused()
+        await wait_all_tasks_blocked()
+        assert replies == wanted
+
+
+async def test_a_persons_words_pass_a_scripts_into_a_running_turn_and_are_delivered_when_they_are_read(
+    machine: Machine, nursery: trio.Nursery
+):
+    machine.uses_mod = True
+    machine.say.use_typist(NO_TYPIST)
+    scripted = await machine.say.queue("claude", "s", "Later", sender=bytes(16))
+    entry = await machine.say.queue("claude", "s", "Skip it", **PERSON)
+    nursery.start_soon(machine.say.run)
+    reply = await machine.mods.listen(LISTENING)
+    assert reply.tool_input == {"message": entry.message.id, "text": "Skip it", "steers": True}
+    reply.on_taken(True)
+    await wait_all_tasks_blocked()
+    assert (entry.state, machine.say.explain(entry)) == ("handed", "the agent reads it before its next tool call")
+    machine.say.observe(replace(EVENT, name="UserPromptSubmit", text="Skip it"))
+    assert (entry.state, scripted.state) == ("delivered", "queued")
+
+
+@pytest.mark.parametrize(("reason", "state"), [("", "delivered"), (MOD_FAILED, "dropped")])
+async def test_a_command_ends_as_the_mod_reports_and_never_goes_as_text(
+    machine: Machine, nursery: trio.Nursery, reason: str, state: str
+):
+    machine.status, machine.uses_mod = "your_turn", True
+    machine.say.use_typist(NO_TYPIST)
+    entry = await machine.say.queue("claude", "s", "/compact keep the plan", **PERSON)
+    nursery.start_soon(machine.say.run)
+    reply = await machine.mods.listen(LISTENING)
+    assert reply.tool_input == {"message": entry.message.id, "command": "compact", "args": "keep the plan"}
+    reply.on_taken(True)
+    await wait_all_tasks_blocked()
+    machine.say.take_report(replace(LISTENING, call_id=entry.message.id, reason=reason))
+    assert (entry.state, await machine.delivery.at_stop(EVENT)) == (state, HookReply())
+
+
+async def test_a_phones_reply_teaches_nothing_and_passes_a_sub_agent_that_still_works(
+    machine: Machine, nursery: trio.Nursery
+):
+    [state, *_] = machine.listed()
+    state.awaits_subagents, machine.listed, machine.uses_mod = True, lambda: [state], True
+    machine.say.use_typist(NO_TYPIST)
+    phone = {"sender": bytes(16), "phone": wire.DIRECT_PHONE, "full_control": True, "after_turn": True}
+    await machine.say.queue("claude", "s", "Always use tabs", **phone)
+    nursery.start_soon(machine.say.run)
+    reply = await machine.mods.listen(LISTENING)
+    reply.on_taken(True)
+    assert reply.tool_input["text"] == "Always use tabs"
+    machine.say.mute_lessons.assert_awaited_once_with(("claude", "s"))
+
+
+async def test_a_message_to_a_cleared_session_is_refused_with_the_name_of_its_heir(machine: Machine):
+    [heir, *_] = machine.listed()
+    heir.body.cleared_from, heir.body.session, machine.listed = "s", "the-heir", lambda: [heir]
+    with pytest.raises(Refused, match="has ended") as refused:
+        await machine.say.queue("claude", "s", "one")
+    assert refused.value.hint.endswith("the session the-heir")
+    with pytest.raises(Refused, match="has ended") as refused:
+        await machine.say.queue("codex", "other", "one")
+    assert "type a prompt" in refused.value.hint
+
+
+async def test_words_that_an_interruption_discards_come_with_the_next_turn(machine: Machine, nursery: trio.Nursery):
+    machine.say.use_typist(NO_TYPIST)
+    machine.delivery.wake_directly = AsyncMock(return_value=True)
+    entry = await machine.say.queue("codex", "s", "Skip it", **PERSON)
+    nursery.start_soon(machine.say.run)
+    await wait_all_tasks_blocked()
+    assert entry.state == "handed"
+    machine.status = "your_turn"
+    machine.say.observe(HookEvent("codex", "Interrupt", "s", 0))
+    while entry.state != "delivered":
+        await machine.say.messages.changed.wait()
+    [(_, text)] = (call.args for call in machine.delivery.wake_directly.await_args_list)
+    assert text.endswith("Skip it")
