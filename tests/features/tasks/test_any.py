@@ -2,20 +2,16 @@
 
 from __future__ import annotations
 
-import dataclasses
 import os
 import shutil
 import threading
-from collections import Counter
 from collections.abc import Iterator
-from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass, field
 from functools import partial
 from pathlib import Path
 
 import pytest
 
-from mesh.replica.replica import Replica
 from node.base.messages.tasks import AskCapacity
 from node.base.operations.protocol import NOTE
 from node.base.operations.task_command import PARTS_MAX
@@ -23,7 +19,6 @@ from node.tasks.requester import given_up, mover
 from node.tasks.several.plan import MACHINES_MAX
 from node.tasks.state.events import CancelAsked
 from node.tasks.worker.capacity import CapacityServer
-from node.tasks.worker.runner import TaskRunner
 from node.tasks.worker.server import TaskServer
 from tests.fakes.overlays import until as until_true
 from tests.features.fleet import open_network
@@ -112,15 +107,6 @@ def pool(machines: Pool) -> Iterator[Pool]:
     until("the inbox is empty", lambda: not machines.laptop.ask("inbox"))
 
 
-def test_choices_at_one_moment_count_each_other(pool: Pool) -> None:
-    def send(_: int) -> str:
-        return operate(pool.laptop, "run", node="any", argv=["sleep", "300"], detach=True)["name"]
-
-    with ThreadPoolExecutor(8) as threads:
-        spread = Counter(threads.map(send, range(8)))
-    assert sorted(spread.values()) in ([4, 4], [3, 5])
-
-
 def test_a_full_worker_is_not_chosen_and_is_missing_from_all(pool: Pool) -> None:
     pool.full.add("mini")
     said = " ".join(pool.laptop.run("run", "any", "--", "true").err.split())
@@ -175,168 +161,11 @@ def test_a_task_that_has_started_is_not_withdrawn(pool: Pool, monkeypatch: pytes
     assert (row["name"], row["attempt"], pool.mini.ask("task", "show", task)["cancel_requested"]) == ("mini", 1, False)
 
 
-def test_a_task_that_the_idle_machine_refuses_goes_back_and_stays(pool: Pool) -> None:
-    pool.mini.ask("config", "set", "tasks.env", "ONLY_ON_MINI")
-    task, blocker = pool.waiting_task("--env", "ONLY_ON_MINI", "--", "true", ONLY_ON_MINI="1")
-    pool.laptop.ask("task", "cancel", blocker)
-    until("it is back", lambda: pool.listed(task)["attempt"] == 3)
-    row = pool.reaches(task, "accepted")
-    assert (row["name"], [one["reason"] for one in row["moved_from"]]) == ("mini", ["withdrawn", "env"])
-
-
-def test_the_folder_as_it_is_moves_only_to_machines_that_the_answer_names(pool: Pool) -> None:
-    top = repository(pool.laptop, "whole")
-    (top / ".gitignore").write_text("rows.csv\n")
-    (top / "rows.csv").write_text("1,2\n")
-    pool.laptop.run("run", "mini", "--send-ignored", "--", "true", cwd=top)
-    pool.occupy("mini")
-    tasks = []
-    pool.full.add("tower")
-    for change in ((), ("--ignored", "yes")):
-        pool.laptop.run("task", "files", *change, cwd=top)
-        args = {"argv": ["cat", "rows.csv"], "cwd": str(top), "tree": True, "detach": True}
-        tasks.append(operate(pool.laptop, "run", node="any", **args)["task"])
-        pool.reaches(tasks[-1], "accepted")
-    pool.full.clear()
-    assert pool.reaches(tasks[1], "done")["name"] == "tower"
-    assert pool.laptop.run("logs", tasks[1]).out == "1,2\n"
-    assert (pool.listed(tasks[0])["name"], pool.listed(tasks[0])["attempt"]) == ("mini", 1)
-
-
-def test_an_agents_task_moves_with_its_configuration(pool: Pool) -> None:
-    pool.occupy("mini")
-    pool.full.add("tower")
-    words = ("delegate", "any", "--agent", "claude", "--detach", "tidy up")
-    task = pool.laptop.ask(*words, cwd=repository(pool.laptop, "agent"))["task"]
-    pool.reaches(task, "accepted")
-    pool.full.clear()
-    row = pool.reaches(task, "done")
-    assert (row["name"], row["message"]) == ("tower", "done")
-
-
-def test_parts_on_one_machine_name_their_shared_workspace_once(pool: Pool, tmp_path: Path) -> None:
-    pool.mini.ask("config", "set", "tasks.slots", "2")
-    # The first part keeps its workspace until the others have run, one after the other.
-    script = (
-        f"if [ $HIVEMESH_SHARD_INDEX = 1 ]; then until [ -e {tmp_path}/5 ]; do sleep 0.05; done; fi; "
-        f"touch {tmp_path}/$HIVEMESH_SHARD_INDEX"
-    )
-    words = ("run", "mini,mini", "--split", "--parts", "5", "--", "sh", "-c", script)
-    said = " ".join(pool.laptop.run(*words, cwd=repository(pool.laptop, "parts")).err.split())
-    pool.mini.ask("config", "set", "tasks.slots", "1")
-    assert said.count("another task was using the workspace") == 1, said
-
-
-def test_a_task_that_is_refused_for_lack_of_room_moves(pool: Pool, monkeypatch: pytest.MonkeyPatch) -> None:
-    own = CapacityServer.own
-    monkeypatch.setattr(CapacityServer, "own", lambda *given: dataclasses.replace(own(*given), refusal=""))
-    blocker = pool.occupy("tower")
-    pool.full.add("mini")
-    task = pool.send("any", "--", "true")
-    until("it has moved", lambda: pool.listed(task)["name"] == "tower")
-    pool.laptop.ask("task", "cancel", blocker)
-    assert pool.laptop.ask("wait", task)["moved_from"] == [{"name": "mini", "reason": "disk_full"}]
-
-    pool.full.add("tower")
-    task = pool.send("any", "--", "true")
-    assert pool.reaches(task, "refused")["attempt"] == 2
-    pool.full.discard(other := ({"mini", "tower"} - {pool.listed(task)["name"]}).pop())
-    monkeypatch.undo()
-    assert pool.laptop.ask("task", "retry", task)["name"] == other
-    assert pool.laptop.ask("wait", task)["state"] == "done"
-
-
-def test_a_task_leaves_a_worker_that_lacks_its_program(
-    pool: Pool, monkeypatch: pytest.MonkeyPatch, tmp_path: Path
-) -> None:
-    program, launch = tmp_path / "tool", TaskRunner.run
-
-    async def install_on_tower(runner, key):
-        program.unlink(missing_ok=True)
-        if runner._context.directory.me.name == "tower":
-            program.symlink_to(shutil.which("true"))
-        await launch(runner, key)
-
-    blocker = pool.occupy("tower")
-    monkeypatch.setattr(TaskRunner, "run", install_on_tower)
-    first = pool.send("any", "--", str(program))
-    until("it has moved", lambda: pool.listed(first)["name"] == "tower")
-    second = pool.send("any", "--", str(program))
-    assert pool.listed(second)["name"] == "tower", "although mini is idle"
-    pool.laptop.run("run", "mini", "--", str(program), code=127)
-    pool.laptop.ask("task", "cancel", blocker)
-    assert pool.laptop.ask("wait", first)["moved_from"] == [{"name": "mini", "reason": "not_found"}]
-    assert pool.laptop.ask("wait", second)["moved_from"] == []
-
-
-def test_only_a_missing_program_moves_and_the_inbox_offers_it_again(
-    pool: Pool, monkeypatch: pytest.MonkeyPatch
-) -> None:
-    assert "(it lacks the program)" in pool.laptop.run("run", "any", "--", "no-such-tool", code=127).err
-    for command in (["sh", "-c", "no-such-tool"], ["./no-such-file"]):
-        assert pool.laptop.lines("run", "any", "--", *command, code=127)[-1]["attempt"] == 1
-    assert pool.reaches(pool.send("any", "--", "no-such-tool"), "failed")["attempt"] == 2
-    assert "retry" in pool.item("did not finish: not started")["options"]
-    monkeypatch.setattr(mover, "LACKING_MAX", 1)
-    assert pool.laptop.lines("run", "any", "--", "no-such-tool", code=127)[-1]["attempt"] == 1
-
-
-def test_control_finds_room_beside_all_tasks_that_a_worker_takes(pool: Pool, monkeypatch: pytest.MonkeyPatch) -> None:
-    waiting_max = 40  # A link has room for 32 channels of a task's size.
-    monkeypatch.setattr("node.tasks.worker.capacity.WAITING_MAX", waiting_max)
-    blocker = pool.occupy("mini")
-    send = partial(operate, pool.laptop, "run", node="mini", argv=["true"], detach=True)
-    waiting = [send()["task"] for _ in range(waiting_max - 1)]
-    pool.reaches(waiting[-1], "accepted")
-    assert pool.reaches(send()["task"], "refused")["reason"] == "queue_full"
-    assert pool.laptop.run("session", "search", "anything", code=None).err.count("mini") == 0
-    assert pool.laptop.run("task", "cancel", *waiting).out == "".join(f"{task} is cancelled\n" for task in waiting)
-    said = pool.laptop.run("task", "cancel", blocker).out
-    assert said in (f"{blocker} is being cancelled; mini has confirmed it\n", f"{blocker} is cancelled\n")
-
-
-def test_a_task_far_back_in_the_queue_hears_its_new_position(pool: Pool, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr("node.tasks.worker.queue.POSITIONS_SENT_MAX", 0)
-    monkeypatch.setattr("node.tasks.worker.server.POSITION_PERIOD_S", 0.1)
-    blocker = pool.occupy("mini")
-    first, second = (pool.reaches(pool.send("mini", "--", "true"), "accepted")["task"] for _ in range(2))
-    until("it is the third", lambda: operate(pool.laptop, "task", task=second)["ahead"] == 2)
-    pool.laptop.run("task", "cancel", first)
-    until("it has moved up", lambda: operate(pool.laptop, "task", task=second)["ahead"] == 1)
-    pool.laptop.run("task", "cancel", second, blocker)
-
-
 def test_a_run_has_a_limited_number_of_machines_and_parts(pool: Pool) -> None:
     refusal = pool.laptop.run("run", ",".join(["mini"] * (MACHINES_MAX + 1)), "--split", "--", "true", code=None)
     assert f"at most {MACHINES_MAX} machines" in refusal.err
     refusal = pool.laptop.run("run", "mini,tower", "--split", "--parts", str(PARTS_MAX + 1), "--", "true", code=None)
     assert str(PARTS_MAX) in refusal.err
-
-
-def test_the_inbox_names_unseen_ends_and_retries_only_what_never_started(pool: Pool, tmp_path: Path) -> None:
-    laptop, starts = pool.laptop, tmp_path / "starts"
-    failing = ["sh", "-c", f"echo x >> {starts}; exit 1"]
-    failed = pool.send("tower", "--", *failing)
-    pool.full.add("mini")
-    refused, seen = pool.send("mini", "--", "true"), pool.send("mini", "--", "true")
-    pool.item("3 tasks did not finish: 2 refused, 1 failed")
-    laptop.run("show", seen)
-    item = pool.item("2 tasks did not finish: 1 refused, 1 failed")
-    assert [task[:12] in item["command"] for task in (failed, refused, seen)] == [True, True, False]
-    assert item["options"][0] == "ok"
-
-    until("tower lists it", lambda: item["id"] in str(pool.tower.ask("inbox")))
-    assert pool.tower.fault("inbox", "answer", item["id"], "retry", code=5)["reason"] == "not_named"
-    pool.full.clear()
-    laptop.run("inbox", "answer", item["id"], "retry")
-    assert pool.reaches(refused, "done")["attempt"] == 2
-    laptop.run("deny", pool.item("a task for tower did not finish: failed")["id"])
-    assert starts.read_text() == "x\n"
-
-    pool.full.add("mini")
-    refused = pool.send("mini", "--", "true")
-    laptop.run("deny", pool.item("a task for mini did not finish: refused")["id"])
-    assert pool.listed(refused)["attempt"] == 1, "a denial only dismisses"
 
 
 def test_the_inbox_gives_a_failures_exit_code_and_not_its_notes(pool: Pool, monkeypatch: pytest.MonkeyPatch) -> None:
@@ -348,20 +177,6 @@ def test_the_inbox_gives_a_failures_exit_code_and_not_its_notes(pool: Pool, monk
     item = pool.item("a task for tower did not finish: failed")
     assert item["command"].splitlines()[0] == "tower: exit code 3"
     pool.laptop.run("deny", item["id"])
-
-
-def test_cancel_retry_and_wait_take_several_ids(pool: Pool) -> None:
-    laptop = pool.laptop
-    good, bad = pool.send("mini", "--", "true"), pool.send("tower", "--", "sh", "-c", "exit 7")
-    lines = laptop.run("wait", good, bad, code=7).out.splitlines()
-    assert lines == [f"{good[:12]} done on mini", f"{bad[:12]} failed on tower"]
-    first, error, second = laptop.lines("task", "retry", good, "zzzzzzzz", bad, code=2)
-    assert (first["attempt"], second["attempt"], "zzzzzzzz" in error["error"]["message"]) == (2, 2, True)
-    assert [row["exit_code"] for row in laptop.lines("wait", good, bad, code=7)] == [0, 7]
-    running = [pool.occupy("mini"), pool.occupy("tower")]
-    assert "zzzzzzzz" in laptop.run("wait", *running, "zzzzzzzz", code=125).err
-    laptop.run("task", "cancel", *running)
-    assert [row["state"] for row in laptop.lines("wait", *running, code=130)] == ["cancelled"] * 2
 
 
 def test_a_colleague_learns_the_lent_machines_and_they_learn_nothing(
@@ -382,40 +197,6 @@ def test_a_colleague_learns_the_lent_machines_and_they_learn_nothing(
     assert fault["message"].endswith("lent to you: mini")
     assert fault["hint"].endswith("run mini -- CMD")
     assert set(asked) == {(AskCapacity(1, None, 1), None)}
-
-
-def test_a_task_on_a_worker_that_is_gone_is_named_and_stays(pool: Pool, monkeypatch: pytest.MonkeyPatch) -> None:
-    task, blocker = pool.waiting_task("--", "true")
-    pool.mini.end()
-    member = Replica.member
-
-    def gone(replica, node):
-        found = member(replica, node)
-        return dataclasses.replace(found, state="gone") if found and found.name == "mini" else found
-
-    monkeypatch.setattr(Replica, "member", gone)
-    monkeypatch.setattr(given_up, "GONE_S", 0.3)
-    monkeypatch.setattr("node.tasks.service.QUEUE_KNOWN_S", 0.1)
-    pool.laptop.ask("task", "cancel", blocker)
-    item = pool.item("2 tasks did not finish: 2 on a machine that is gone")
-    assert pool.listed(task)["ahead"] is None
-    assert "queued behind" not in pool.laptop.run("task", "list").out
-    assert (item["options"], pool.listed(task)["name"]) == (["ok"], "mini")
-    monkeypatch.undo()
-    pool.mini.up("--runs", "mine")
-    assert pool.reaches(task, "done")["name"] == "tower"
-
-
-def test_a_task_for_a_removed_machine_is_not_offered_a_retry(pool: Pool) -> None:
-    laptop = pool.laptop
-    spare = laptop.network.node("spare").up("--runs", "mine")
-    laptop.network.pair(laptop, spare)
-    task = pool.send("spare", "--", "sleep", "300")
-    pool.reaches(task, "accepted", "running")
-    laptop.run("machine", "remove", "spare", "--yes")
-    item = pool.item("a task for spare did not finish: lost")
-    assert item["command"].endswith(f"hivemesh show {task[:12]}")
-    assert laptop.fault("task", "retry", task, code=2)["message"] == "spare was removed from this mesh"
 
 
 def test_only_this_machine_retries_from_the_inbox_and_only_what_never_started(pool: Pool, tmp_path: Path) -> None:

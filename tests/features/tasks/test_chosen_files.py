@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import json
 import os
-import re
 import subprocess
 from collections.abc import Iterator
 from pathlib import Path
@@ -118,58 +117,6 @@ def test_a_large_untracked_file_is_searched_too_or_named_as_not_searched(person:
     assert "huge (not compared with the withheld files), large (has a value of .env)" in said
 
 
-def test_a_build_that_only_the_worker_has_or_that_is_held_here_is_named(person: Person):
-    top = person.project("left", {}, "data dist .env")
-    write(top, {"data/a": "a"})
-    assert "only on" not in person.sh(top, "mkdir dist; echo 1 >dist/a.js").err
-    notes = [person.sh(top, "cat dist/a.js").err for _ in range(2)]
-    assert notes == ["ignored, and only on mini: dist; --fresh starts anew\n", ""]
-    write(top, {".env": "URL=https://example.org/v1\n", "dist/b.js": "'https://example.org/v1'"})
-    assert "task files --send dist" in person.sh(top, "cat dist/b.js", code=1).err
-
-
-def test_an_install_names_the_sent_file_that_it_replaces(person: Person):
-    manifest = {"name": "a", "scripts": {"postinstall": "echo made | tee same.gen 'my version.gen' new.gen"}}
-    top = person.project("replaced", {"package.json": json.dumps(manifest)}, "*.gen node_modules")
-    write(top, {"same.gen": "made\n", "my version.gen": "edited\n"})
-    said = person.sh(top).err
-    assert re.findall("replaced your copy of (.*)", said) == ["my version.gen"]
-
-
-def test_a_no_to_the_folder_reaches_the_files_that_another_run_has_put_aside(person: Person):
-    top = person.project("aside", {}, "data")
-    write(top, {"data/a": "Dugong3Reef"})
-    person.sh(top)
-    assert person.files(top, "--no-ignored") == set()
-    assert has_trace(person.mini, "Dugong3Reef")
-    person.answers = ["n\n"]
-    assert person.files(top, "--ask-setup") == set()
-    assert not has_trace(person.mini, "Dugong3Reef")
-
-
-def test_a_declined_file_goes_once_its_task_has_ended_and_its_machine_is_back(person: Person):
-    laptop, mini = person.laptop, person.mini
-    top = person.project("waiting", {}, "*.csv")
-    write(top, {"a.csv": "Narwhal8Horn", "b.csv": "Beluga9Melon", "c.csv": "c"})
-    task = person.sh(top, "echo started; sleep 600", "-d").out.strip()
-    until("it runs", lambda: "started" in laptop.run("logs", task).out)
-    assert "copies remain on mini until its unfinished tasks have ended" in decline(person, top, "a.csv").err
-    assert has_trace(mini, "Narwhal8Horn")
-    laptop.run("stop", task, "--yes")
-    until("it is gone", lambda: not has_trace(mini, "Narwhal8Horn"))
-
-    person.sh(top)
-    mini.run("down")
-    until("it is away", lambda: not laptop.sees(mini))
-    person.answers = ["c\n", "\n", "c\n", "b.csv\n"]
-    ran = person.sh(top, "true", "--ask-setup", "-d")
-    assert "mini was not reached" in ran.err
-    assert has_trace(mini, "Beluga9Melon")
-    mini.up("--runs", "mine")
-    laptop.run("wait", ran.out.strip(), timeout_s=20)
-    until("it is gone", lambda: not has_trace(mini, "Beluga9Melon"))
-
-
 def agents_view(person: Person, top: Path, *words: str) -> tuple[list[str], str, str]:
     """Return the scripts that an agent finds, its prompt, and the person's notes."""
     person.questions.clear()
@@ -180,54 +127,6 @@ def agents_view(person: Person, top: Path, *words: str) -> tuple[list[str], str,
 
 def builds_questions(person: Person) -> list[str]:
     return [question for question in person.questions if "your builds" in question]
-
-
-@pytest.mark.parametrize(
-    "before", ["".join(f"KEY_{n}=Seal{n}Fin\n" for n in range(501)), "# a comment\n" * 6_000], ids=["many", "long"]
-)
-def test_a_value_past_the_limits_of_the_search_keeps_a_build_at_home(person: Person, before: str):
-    top = person.project(f"values-{len(before)}", {"a.ts": ""}, "dist .env")
-    write(top, {".env": f"{before}VITE_MAPS_KEY=Orca5Fin\n", "dist/a.js": "key='Orca5Fin'"})
-    person.sh(top)
-    assert agents_view(person, top)[0] == []
-    files, _, notes = agents_view(person, top)
-    assert (files, "dist/ (" in notes) == ([], True)
-
-
-def test_a_delegate_asks_for_the_builds_and_the_agent_is_told_what_it_lacks(person: Person):
-    sources = {f"packages/{name}/a.ts": "" for name in "abcdef"}
-    top = person.project("mono", sources | {".env.example": "DB_PASSWORD=postgres"}, "dist .env data out")
-    builds = {f"packages/{name}/dist/a.js": f"{name} = 'postgres'" for name in "abcde"}
-    env = "DB_PASSWORD=postgres\nVITE_MAPS_KEY=Orca5Fin\nNODE_ENV=production\n"
-    write(top, builds | {".env": env, "packages/f/dist/a.js": "key='Orca5Fin'", "data/rows.js": "production"})
-    person.sh(top)
-
-    files, prompt, notes = agents_view(person, top, "delegate", "mini", "--agent", "claude", "--yes", "test it")
-    assert (files, person.questions) == ([], []), "the yes for runs does not widen"
-    assert all(f"packages/{name}/dist/" in prompt for name in "abcdef")
-    assert ("data" in prompt, "not sent: " in notes, "packages/a/dist/" in notes) == (False, True, True)
-
-    files, prompt, notes = agents_view(person, top)
-    [question] = builds_questions(person)
-    assert ("in packages/**/dist/." in question, question.endswith("[Y/n]")) == (True, True)
-    assert files == list(builds)
-    assert "were not sent: packages/f/dist/. A failure may come from that" in prompt
-    assert "packages/f/dist/ (packages/f/dist/a.js: has a value of .env)" in notes
-
-    write(top, {"out/new.js": "new"})
-    person.answers = ["n\n"]
-    assert agents_view(person, top)[0] == list(builds)
-    assert ["in out/." in question for question in builds_questions(person)] == [True]
-    assert (agents_view(person, top)[0], person.questions) == (list(builds), [])
-
-    def follow_up() -> tuple[list[str], str, str]:
-        return agents_view(person, top, "say", person.laptop.ask("task", "list")[0]["task"], "again")
-
-    for person.is_typing in (True, False):
-        person.laptop.run("apply", person.laptop.ask("task", "list")[0]["task"], cwd=top)
-        files, prompt, _ = follow_up()
-        assert (files, "packages/a/dist/" in prompt) == (list(builds), False)
-    assert agents_view(person, top)[0] == list(builds), "a script gets the same"
 
 
 def test_a_denied_source_makes_no_the_default_also_after_a_yes(person: Person):

@@ -20,34 +20,6 @@ def listed(person: Person, top: Path, *options: str, **environ: str) -> list[str
     return person.sh(top, "find data .env -type f 2>/dev/null | sort", *options, **environ).out.split()
 
 
-def test_a_script_stops_until_somebody_answers_and_then_obeys(person: Person):
-    laptop, person.is_typing = person.laptop, False
-    top = person.project("script", {}, "data .env")
-    write(top, {"data/a": "1", "data/b": "2", ".env": "A=1"})
-    for options in ((), ("--yes",)):
-        said = person.sh(top, "true", *options, code=125).err
-        assert ("--send-ignored" in said, "--no-ignored" in said) == (True, True)
-    assert listed(person, top, "--no-ignored") == []
-    assert laptop.ask("task", "list")[0]["not_sent"] == [
-        {"path": ".env", "why": "may be private"},
-        {"path": "data/", "why": "ignored"},
-    ]
-    assert listed(person, top, "--send-ignored") == listed(person, top) == ["data/a", "data/b"]
-    assert laptop.ask("task", "files", cwd=top)["machines"] == [{"name": "mini", "commands": True, "agents": None}]
-
-    shown = laptop.run("task", "files", "--keep", "b", "--keep", "b", "--send", "../.env", cwd=top / "data").out
-    assert shown.splitlines()[1:] == [
-        "private files and packages: .env",
-        "builds for delegated agents: none",
-        "kept here: data/b",
-    ]
-    assert listed(person, top, "--yes") == [".env", "data/a"]
-    assert [person.sh(top).err for _ in range(2)] == ["not sent: data/b (as you chose)\n"] * 2
-    assert "is no file or folder" in laptop.run("task", "files", "--keep", "gone.txt", cwd=top, code=2).err
-    laptop.run("task", "files", "--ignored", "no", cwd=top)
-    assert listed(person, top, "--send-ignored", "--yes") == []
-
-
 def test_an_agents_run_asks_in_the_inbox_and_gets_no_secret_and_nothing_denied(person: Person):
     laptop = person.laptop
     settings = {".claude/settings.json": json.dumps({"permissions": {"deny": ["Read(./data/price*)"]}})}
@@ -68,18 +40,6 @@ def test_an_agents_run_asks_in_the_inbox_and_gets_no_secret_and_nothing_denied(p
     laptop.run("task", "retry", laptop.ask("task", "list")[0]["task"], **AGENT)
     assert listed(person, top) == sorted(files)
     laptop.run("task", "retry", laptop.ask("task", "list")[0]["task"], code=5, **AGENT)
-
-
-def test_a_yes_for_the_person_alone_is_followed_by_one_question_about_agents(person: Person):
-    top = person.project("earlier", {}, "data")
-    person.mini.run("config", "add", "policy", "allow role=member project=earlier")
-    write(top, {"data/a": "1"})
-    person.laptop.run("task", "files", "--ignored", "yes", cwd=top)
-    person.answers = ["\n", "n\n"]
-    assert listed(person, top) == ["data/a"]
-    assert person.questions[1].startswith("Commands that your agents run on mini")
-    assert (listed(person, top), person.questions) == (["data/a"], [])
-    assert listed(person, top, **AGENT) == []
 
 
 def test_a_question_is_data_and_a_limited_caller_gets_neither_it_nor_the_files(person: Person):

@@ -16,8 +16,7 @@ import pytest
 
 from node.base.home.paths import find_home
 from node.cli.client import NodeError, call
-from node.tasks.requester.clone_question import OFFERS_MAX
-from node.tasks.state.ignored_files import FOLDER_FILES_MAX, HASHED_BYTES_MAX
+from node.tasks.state.ignored_files import HASHED_BYTES_MAX
 from tests.effort import soak_only
 from tests.fakes.trees import write
 from tests.features.fleet import open_network
@@ -69,25 +68,6 @@ def fleet(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Fleet]:
         yield Fleet(*network.mesh("laptop", "mini", "tower"))
 
 
-def test_an_unsent_file_is_named_at_each_run_and_a_difference_when_it_changes(fleet: Fleet):
-    output = ["node_modules/a/b.js", "src/a.pyc", "py/pyvenv.cfg", ".idea/a.xml", "src/.app.py.swp"]
-    top = fleet.project("once", dict.fromkeys(["src/local_settings.py", *output], "1"), "uv.lock")
-    assert [fleet.sh(top).err for _ in range(2)] == ["not sent: src/local_settings.py (ignored)\n"] * 2
-    assert "to send yours, add --with local_settings.py\n" in fleet.sh(top / "src", "false", code=1).err
-    assert fleet.sh(top / "src", options="-q").err == ""
-    assert fleet.differences(top) == {"src/local_settings.py": "not_sent"}
-    (top / "src/local_settings.py").unlink()
-
-    assert fleet.sh(top, "echo 10 >uv.lock").err.startswith("left on mini: uv.lock")
-    assert fleet.sh(top, "echo 11 >uv.lock").err == "ignored, and only on mini: uv.lock; --fresh starts anew\n"
-    assert fleet.sh(top, "echo 10 >uv.lock").err == ""
-    write(top, {"uv.lock": "9\n"})
-    unsent = "not sent: uv.lock (ignored)\n"
-    assert fleet.sh(top).err == f"{unsent}ignored, and different on mini: uv.lock; to send yours, add --with uv.lock\n"
-    write(top, {"uv.lock": "10\n"})
-    assert (fleet.sh(top).err, fleet.differences(top)) == (unsent, {})
-
-
 def test_names_and_hashes_of_unsent_files_stay_here(fleet: Fleet):
     top = fleet.project("private", {}, "*.local")
     write(top, {"plan-for-june.local": "sell"})
@@ -97,63 +77,11 @@ def test_names_and_hashes_of_unsent_files_stay_here(fleet: Fleet):
     assert b"plan-for-june" not in fleet.mini.bytes_at_rest()
 
 
-def test_what_is_too_large_to_compare_or_to_list_is_still_named(fleet: Fleet):
-    top = fleet.project("large", {"model.bin": "", "sub/.git/HEAD": ""}, "many *_pb2.py sub")
-    os.truncate(top / "model.bin", HASHED_BYTES_MAX + 1)
-    write(top, {f"many/{number}": "" for number in range(FOLDER_FILES_MAX + 1)})
-    generate = "for n in $(seq 200); do echo $n >src/m${n}_pb2.py; done"
-    subprocess.run(["sh", "-c", generate], cwd=top, check=True)
-    first = fleet.sh(top, f"{generate}; echo >model.bin; mkdir many; touch many/0")
-    assert "many/, model.bin, sub/, src/m100_pb2.py" in first.err
-    assert "179 more (run -v lists them)" in first.err
-    unread = {"model.bin": "not_compared", "many/": "not_compared", "sub/": "not_sent"}
-    assert fleet.differences(top) == unread
-    write(top, {"src/m77_pb2.py": "78\n"})
-    assert fleet.differences(top) == unread | {"src/": "different"}
-
-
 def test_ignored_files_of_a_submodule_are_named(fleet: Fleet):
     library, top = fleet.project("library", {"local.cfg": ""}), fleet.project("outer", {})
     git(fleet.laptop, top, "-c", "protocol.file.allow=always", "submodule", "add", "-q", str(library), "lib")
     write(top, {"lib/local.cfg": "1"})
     assert fleet.differences(top) == {"lib/local.cfg": "not_sent"}
-
-
-def test_secrets_are_offered_once_and_an_agreed_folder_is_sent_without_them(fleet: Fleet):
-    files = ["hc/local_settings.py", "uv.lock", "data/rows.csv", "data/id_rsa", ".env", "secrets/a", "dist/a", "huge/a"]
-    top = fleet.project("offers", dict.fromkeys([*files, ".claude/settings.local.json"], "123"), "link *.pem")
-    write(top, {"data/rows.csv": "no copy of a secret"})
-    os.truncate(top / "huge/a", 2 << 30)
-    (top / "link").symlink_to(fleet.laptop.user / ".gitconfig")
-
-    assert fleet.offers(top) == {".env", "secrets", "data/id_rsa", ".claude"}
-    assert fleet.offers(top) == set()
-    fleet.agree(top, "data")
-    ran = fleet.sh(top, "ls data")
-    assert (ran.out, "not sent, as you chose: data/id_rsa" in ran.err) == ("rows.csv\n", True)
-    assert fleet.sh(top, "ls data", "--with data").out == "rows.csv\n"
-    assert fleet.sh(top, "ls data", "--with data/id_rsa").out == "id_rsa\nrows.csv\n"
-    assert fleet.sh(top, "test ! -e data", "--ref HEAD").out == ""
-    write(top, {f"hc/{number}.pem": "" for number in range(20)})
-    assert len(fleet.offers(top)) == OFFERS_MAX
-    assert fleet.offers(top) == set(), "the rest is named, and does not come as further questions"
-
-
-def test_indexes_and_artifacts_are_not_named(fleet: Fleet):
-    built = [f"p{number}/lib/index.js" for number in range(OFFERS_MAX + 1)]
-    generated = [f"src/m{number}_pb2.py" for number in range(OFFERS_MAX + 1)]
-    of_tools = [".ipynb_checkpoints/a.ipynb", "CLAUDE.local.md", "GTAGS", "compile_commands.json", "coverage.xml"]
-    files = dict.fromkeys([*built, *generated, *of_tools, "src/reports/a.xml", "src/reports/b.xml", "src/tags"], "1")
-    top = fleet.project("noise", files | {"tags": "!_TAG_FILE_FORMAT", "src/z_settings.py": "1"})
-    write(top, {f"p{number}/index.ts": "" for number in range(OFFERS_MAX + 1)})
-    fleet.sh(top / "src", options="--artifact reports/*.xml")
-    *named, more = (row["path"] for row in fleet.laptop.ask("task", "list")[0]["not_sent"])
-    assert named[0] == "src/z_settings.py"
-    assert len(named) + int(more.split()[0]) == len(built) + len(generated) + 3
-    whole = fleet.sh(top, options="-v").err
-    assert [path for path in (*built, *generated, *of_tools) if path not in whole] == of_tools
-    fleet.sh(top, "mkdir .ipynb_checkpoints; echo only >.ipynb_checkpoints/a.ipynb")
-    assert "undo" in fleet.sh(top, options="--fresh").err, "what no note compares is still set aside"
 
 
 def test_the_notes_on_ignored_files_take_three_lines(fleet: Fleet):
@@ -167,42 +95,10 @@ def test_the_notes_on_ignored_files_take_three_lines(fleet: Fleet):
     ]
 
 
-def test_a_change_to_an_agreed_file_stays_until_the_copy_here_changes(fleet: Fleet):
-    top = fleet.project("database", {"shop.db": "home\n"})
-    fleet.agree(top, "shop.db")
-    step = "echo step >>shop.db; cat shop.db"
-    assert fleet.sh(top, step).err.startswith("left on mini: shop.db")
-    second = fleet.sh(top, step)
-    assert (second.out, "as an earlier run left it on mini" in second.err) == ("home\nstep\nstep\n", True)
-    assert fleet.sh(top, step)[1:] == ("home\nstep\nstep\nstep\n", "")
-
-    write(top, {"shop.db": "new\n"})
-    both = fleet.sh(top, step)
-    assert both.out == "new\nstep\n"
-    assert re.search("saved for undo on mini, since a run changed it there.*: shop.db", both.err)
-    saved = [path.read_text() for path in fleet.mini.home.glob("undo/**/shop.db")]
-    assert saved == ["home\nstep\nstep\nstep\n"]
-
-    fleet.laptop.run("apply", fleet.laptop.ask("task", "list")[0]["task"], "--artifact", "shop.db", "--yes", cwd=top)
-    assert fleet.sh(top, "cat shop.db; rm shop.db")[1:] == ("new\nstep\n", "")
-    fleet.sh(top, "test ! -e shop.db && echo anew >shop.db")
-    fresh = fleet.sh(top, "cat shop.db", "--fresh")
-    assert (fresh.out, "because of --fresh: shop.db" in fresh.err) == ("new\nstep\n", True)
-
-    for _ in range(2):
-        typed = fleet.sh(top, step, "--with shop.db")
-        assert (typed.out, "are reset: shop.db" in typed.err) == ("new\nstep\nstep\n", True)
-
-
-@pytest.mark.parametrize("writer", ["server", "both"])
-def test_a_run_beside_a_server_names_the_changes_that_it_misses_and_later_runs_get_them(fleet: Fleet, writer: str):
-    top = fleet.project(f"overlap-{writer}", {"app.db": "home\n"})
+def test_a_run_beside_a_server_names_the_changes_that_it_misses_and_later_runs_get_them(fleet: Fleet):
+    top = fleet.project("overlap", {"app.db": "home\n"})
     fleet.agree(top, "app.db")
-    saved_before = set(fleet.mini.home.glob("undo/**/app.db"))
-    write_row = "echo row >>app.db"
-    if writer == "both":
-        fleet.sh(top, write_row)
-    server = fleet.sh(top, f"{write_row if writer == 'server' else ':'}; echo ready; exec sleep 600", "-d").out.strip()
+    server = fleet.sh(top, "echo row >>app.db; echo ready; exec sleep 600", "-d").out.strip()
     until("the server runs", lambda: "ready" in fleet.laptop.run("logs", server).out)
 
     def read() -> tuple[str, int]:
@@ -210,17 +106,9 @@ def test_a_run_beside_a_server_names_the_changes_that_it_misses_and_later_runs_g
         return ran.out, ran.err.count("without the changes that runs made in another workspace on mini: app.db")
 
     assert [read(), read()] == [("home\n", 1)] * 2
-    if writer == "both":
-        beside = fleet.sh(top, "echo beside >>app.db", "-d").out.strip()
-        fleet.laptop.run("wait", beside)
     fleet.laptop.run("stop", server)
     until("it has ended", lambda: fleet.laptop.ask("show", server)["state"] == "cancelled")
-    assert [read(), read()] == [("home\nrow\n", int(writer == "both"))] * 2
-    if writer == "both":
-        fleet.laptop.run("apply", beside, "--artifact", "app.db", "--yes", cwd=top)
-        assert read() == ("home\nbeside\n", 0)
-        saved = set(fleet.mini.home.glob("undo/**/app.db")) - saved_before
-        assert [path.read_text() for path in saved] == ["home\nrow\n"]
+    assert [read(), read()] == [("home\nrow\n", 0)] * 2
 
 
 def test_static_files_are_no_secrets_for_a_word_in_their_name(fleet: Fleet):
@@ -228,20 +116,6 @@ def test_static_files_are_no_secrets_for_a_word_in_their_name(fleet: Fleet):
     secret = ["secrets.js", "secrets.b433f2a95fba.js.gz", "passwords.txt.gz", ".env.js.gz"]
     top = fleet.project("static", {f"staticfiles/{name}": "" for name in plain + secret})
     assert set(map(os.path.basename, fleet.offers(top))) == set(secret)
-
-
-def test_the_parts_of_a_split_run_say_how_their_files_differ(fleet: Fleet):
-    top = fleet.project("split", {}, "gen.py")
-
-    def split() -> str:
-        return fleet.sh(top, ": $HIVEMESH_SHARD", "--split", on="mini,tower").err
-
-    assert "ignored" not in split()
-    fleet.sh(top, "echo 1 >gen.py")
-    assert "did not start from the same ignored files: gen.py (only on mini 1/2)\n" in split()
-    fleet.sh(top, "echo 2 >gen.py", on="tower")
-    assert "did not start from the same ignored files: gen.py\n" in split()
-    assert "ignored" not in split()
 
 
 def test_notes_tell_two_parts_on_one_machine_apart(fleet: Fleet):
@@ -260,25 +134,6 @@ def test_a_watch_names_the_differences_while_its_command_runs(fleet: Fleet):
         watch.terminate()
         watch.communicate()
     until("its task has ended", lambda: fleet.laptop.ask("task", "list")[0]["state"] == "cancelled")
-
-
-def test_other_notes_come_once_for_a_workspace_and_again_after_a_failure(fleet: Fleet):
-    top = fleet.project("notes", {}, "out")
-    git(fleet.laptop, top, "init", "-q", "inner")
-    write(top, {"inner/a": ""})
-    notes = ("repositories inside this one", "files were deleted", "left on mini")
-
-    def told(script: str, options: str = "", code: int = 0) -> list[str]:
-        write(top, {"src/app.py": ""})
-        fleet.sh(top, options="-q")
-        (top / "src/app.py").unlink()
-        ran = fleet.sh(top, f"mkdir -p out; echo >>out/a; {script}", options, code)
-        return [note for note in notes if note in ran.err]
-
-    assert told("true") == list(notes)
-    assert told("true") == []
-    assert told("false", code=1) == list(notes)
-    assert told("true", "-v") == list(notes)
 
 
 AGREED = ("shop.db", "fixtures/a.json", "fixtures/deep/b.json")

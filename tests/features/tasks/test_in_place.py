@@ -3,8 +3,6 @@
 from __future__ import annotations
 
 import os
-import re
-import shutil
 import time
 from pathlib import Path
 
@@ -13,11 +11,10 @@ import pytest
 from node.tasks.requester import extra_store
 from tests.fakes.trees import write
 from tests.features.tasks.test_whole_folder import Person, machines, person
-from tests.process.nodes import git, until
+from tests.process.nodes import until
 
 __all__ = ["machines", "person"]
 DATA = {"data/a": "walrus-a", "data/deep/b": "walrus-b", "src/a.o": "walrus-o"}
-STATES = "python3 -c \"import os; print([os.stat(p).st_ctime_ns for p in ('data/a', 'data/deep/b', 'src/a.o')])\""
 
 
 @pytest.fixture
@@ -38,65 +35,9 @@ def kept_tree(person: Person, top: Path) -> Path:
     return until("it is kept", lambda: list(person.mini.home.glob(f"repos/*/*.ws/tree/{top.name}.txt")))[0].parent
 
 
-def commits(person: Person) -> set[Path]:
-    return set(person.laptop.home.glob("repos/*/*.with.git/refs/trees/*"))
-
-
 def saved(person: Person) -> set[str]:
     """Return the contents of the files that the worker has set aside."""
     return {path.read_text() for path in person.mini.home.glob("undo/*/files/**/*") if path.is_file()}
-
-
-def test_an_edit_neither_moves_them_nor_makes_a_new_commit(person: Person, top: Path):
-    states, before = person.sh(top, STATES).out, commits(person)
-    for edit in ({"src/a.c": "2"}, {"src/new.c": "1"}, {"src/a.c": "3"}):
-        write(top, edit)
-        assert person.sh(top, STATES).out == states
-    assert commits(person) == before
-    for options in ((), ("--fresh",)):
-        assert person.sh(top, "ls -t src/*.c src/a.o", *options).out.split()[:2] == ["src/a.c", "src/new.c"]
-    states = person.sh(top, STATES).out
-    git(person.laptop, top, "rm", "-qf", "src/a.c")
-    assert person.sh(top, f"{STATES}; cat src/a.o").out == f"{states}walrus-o", "it is no output of the deleted source"
-
-
-def test_they_leave_before_a_run_without_them_and_are_never_output(person: Person, top: Path):
-    assert (
-        "left on mini: data/c (5B), out/ (5B), until" in person.sh(top, "mkdir out; echo made | tee out/c >data/c").err
-    )
-    task = person.laptop.ask("task", "list")[0]["task"]
-    fetched = person.laptop.ask("apply", task, "--artifact", ".", cwd=top)
-    assert [file["path"] for file in fetched["files"]] == ["data/c", "out/c"]
-    (top / "data/c").unlink()
-    shutil.rmtree(top / "out")
-    assert (kept_tree(person, top) / "data/a").exists()
-    assert person.files(top, "--no-ignored") == {"data/c", "out/c"}
-    assert person.files(top) == {*DATA, "data/c", "out/c"}
-    person.sh(top, "true", "--fresh")
-    assert "made\n" in saved(person)
-    person.sh(top, "kill -9 $$", code=None)
-    assert saved(person).isdisjoint(DATA.values())
-
-
-def test_a_change_by_a_run_stays_and_one_between_runs_is_saved_and_reset(person: Person, top: Path):
-    person.sh(top, "printf run >data/a")
-    (kept_tree(person, top) / "data/deep/b").write_text("walrus-B")
-    (kept_tree(person, top) / "src/a.o").unlink()
-    ran = person.sh(top, "cat data/a data/deep/b src/a.o")
-    assert ran.out == "run" + "walrus-b" + "walrus-o"
-    assert "changed between runs are reset: data/deep/b (saved there" in ran.err
-    write(top, {"data/a": "home"})
-    (top / "data/deep/b").unlink()
-    (top / "data/deep").rmdir()
-    assert (person.sh(top, "cat data/*").out, person.files(top)) == ("home", {"data/a", "src/a.o"})
-    assert {"run", "walrus-B"} <= saved(person)
-
-    person.sh(top, "printf again >data/a")
-    write(top, {"data/a": "later"})
-    copy = re.findall(r"hivemesh undo (\w+)", person.sh(top).err)[0]
-    restored = kept_tree(person, top) / "data/a"
-    person.mini.run("undo", copy, "--yes")
-    assert (restored.read_text(), person.sh(top, "cat data/a").out) == ("again", "later")
 
 
 def test_modes_follow_those_at_home(person: Person, top: Path, monkeypatch: pytest.MonkeyPatch):

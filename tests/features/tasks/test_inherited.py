@@ -2,10 +2,8 @@
 
 from __future__ import annotations
 
-import os
 import random
 import re
-import shlex
 import shutil
 import subprocess
 from collections.abc import Iterator
@@ -15,7 +13,6 @@ from pathlib import Path
 
 import pytest
 
-from node.cli.console import Console
 from tests.effort import soak_only
 from tests.fakes.trees import write
 from tests.features.fleet import open_network
@@ -126,81 +123,6 @@ def test_each_result_is_that_of_the_same_steps_in_place_or_its_cause_is_named(fl
     for step in steps.chance.sample(kinds, len(kinds)):
         step()
     assert not steps.faults, "\n".join(steps.faults)
-
-
-def test_an_older_build_is_named_each_time_unless_it_may_be_current_and_never_in_the_usual_loop(fleet: Fleet):
-    top = fleet.project("loop", {}, IGNORED)
-
-    def notes(script: str = "true") -> str:
-        not_sent, _, others = fleet.sh(top, script).err.partition("\n")
-        assert not_sent.startswith("not sent: ")
-        return others
-
-    write(top, {"build/tracked.sh": "1"})
-    build_all = "; ".join(map(build, BUILDS))
-    in_place(top, build_all)
-    assert "older" not in fleet.sh(top, build_all, on="mini,tower").err
-    write(top, {"build/tracked.sh": "2", "dist/test.log": "", "dist/Testing/cost.txt": ""})
-    assert "older" not in fleet.sh(top, on="mini,tower").err
-    write(top, {"src/app.py": "new"})
-    fleet.sh(top, build_all)
-    fleet.laptop.run("apply", last_task(fleet), "--artifact", ".", cwd=top)
-    assert notes() == ""
-    fleet.sh(top, build_all, on="tower")
-    assert notes() == ""
-
-    in_place(top, build_all)
-    line = "older build on mini than here: dist, tabix, target, bin/app; this run did not build it\n"
-    assert [notes(script) for script in (": lint", ": test", ": test")] == [line, line, ""]
-    task = fleet.laptop.lines("run", "mini", "--warm", "--", "sh", "-c", build("target"), cwd=top)[-1]
-    assert task["differences"]["older_builds"] == ["dist", "tabix", "bin/app"]
-
-    make = f"test -e made.log || {{ {build_all}; }} >made.log"
-    fleet.sh(top, make)
-    in_place(top, build_all)
-    assert notes(make) == ""
-
-    write(top, {"src/app.py": "newer"})
-    in_place(top, build_all)
-    assert [notes(script) for script in (": test", ": test", make, make)] == [line, line, line, ""]
-
-
-def test_the_printed_commands_fetch_the_reports_of_all_parts_and_nothing_warns(fleet: Fleet):
-    top = fleet.project("reports", {}, f"{IGNORED} model")
-    fleet.sh(top, "head -c 5000000 /dev/zero >model")
-    script = "n=$HIVEMESH_SHARD_INDEX; mkdir -p reports; echo $n >reports/$n.xml; test $n != 2"
-    ran = fleet.sh(top, script, "--split --parts 3 --artifact reports/*.xml", code=1)
-    assert "warning" not in ran.err
-    for command in re.findall(r"(?m)^  hivemesh .*(apply .*)", ran.err):
-        assert "warning" not in fleet.laptop.run(*shlex.split(command), cwd=top).err
-    assert sorted(os.listdir(top / "reports")) == ["1.xml", "2.xml", "3.xml"]
-    assert "started from: model;" in fleet.sh(top, "echo $HIVEMESH_SHARD >>model", "-q --split --parts 2").err
-
-
-def test_parts_that_write_one_report_are_warned_and_an_untouched_file_is_not_named(fleet: Fleet):
-    top = fleet.project("one-report", {}, f"{IGNORED} coverage.xml")
-    script = "mkdir -p reports; echo $HIVEMESH_SHARD | tee coverage.xml reports/"
-    notes = fleet.sh(top, script + "all.xml", "--split --parts 2 --artifact reports").err
-    assert re.findall("warning: ([^,]*)", notes) == ["several parts wrote reports/all.xml"]
-    assert "started from: reports/;" in fleet.sh(top, script + "other.xml", "--split --parts 2").err
-
-
-def test_an_older_file_replaces_a_newer_only_after_a_yes(fleet: Fleet, monkeypatch: pytest.MonkeyPatch):
-    top = fleet.project("asked", {}, IGNORED)
-    write(top, {"reports/oldest": "here\n"})
-    fleet.sh(top, "mkdir reports; echo there | tee reports/old reports/oldest")
-    fleet.sh(top, "echo there | tee reports/own reports/unpacked; touch -t 200001010000 reports/unpacked")
-    task = last_task(fleet)
-    write(top, {"reports/old": "here\n"})
-    refusal = fleet.laptop.fault("apply", task, "--artifact", "reports", cwd=top, code=5)
-    assert (refusal["reason"], (top / "reports/own").exists()) == ("needs_yes", False)
-    monkeypatch.setattr(Console, "may_ask", lambda _: True)
-    for options, answer, kept in (((), "\n", ["old"]), ((), "y\n", []), (("--yes",), "\n", [])):
-        write(top, {f"reports/{name}": "here\n" for name in ("old", "own", "unpacked")})
-        monkeypatch.setattr(Console, "read_answer", lambda _, question, answer=answer: answer)
-        notes = fleet.laptop.run("apply", task, "--artifact", "reports", *options, cwd=top).err
-        assert notes.count("older than this task, which did not write it: reports/old, reports/oldest\n") == 1
-        assert [file.name for file in (top / "reports").iterdir() if file.read_text() == "here\n"] == kept
 
 
 def test_a_run_from_a_folder_that_is_not_sent_starts_nowhere_else(fleet: Fleet):

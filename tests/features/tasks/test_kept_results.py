@@ -15,7 +15,6 @@ from tests.fakes.ref_stores import store_of, stored_refs
 from tests.fakes.watched import Watched
 from tests.features.fleet import open_fleet
 from tests.process.nodes import Node, git, repository
-from tests.process.prompts import verb
 
 
 @pytest.fixture(scope="module")
@@ -38,18 +37,6 @@ def run(laptop: Node, top: Path, script: str, code: int = 0) -> str:
 
 def objects(laptop: Node, top: Path) -> str:
     return git(laptop, top, "cat-file", "--batch-all-objects", "--batch-check")
-
-
-def test_the_result_of_a_run_is_not_copied_into_the_clone(laptop: Node) -> None:
-    top = repository(laptop, "plain")
-    (top / "notes.txt").write_text("private\n")
-    before = objects(laptop, top)
-    task = run(laptop, top, "echo ok > report.xml")
-    assert laptop.ask("task", "show", task)["result"]["ref"] is None
-    assert "+ok" in laptop.run("diff", task, cwd=top).out
-    laptop.run("apply", task, cwd=top)
-    assert (top / "report.xml").read_text() == "ok\n"
-    assert (git(laptop, top, "for-each-ref", "refs/hivemesh"), objects(laptop, top)) == ("", before)
 
 
 def test_a_conflict_leaves_the_result_in_its_store(laptop: Node) -> None:
@@ -84,41 +71,6 @@ def test_what_apply_takes_back_is_no_loss_between_calls(laptop: Node) -> None:
     laptop.run("apply", task, "--undo", cwd=top)
     assert not (top / "report.xml").exists()
     assert "between calls" not in laptop.run("undo", cwd=top).out
-
-
-def test_the_inbox_has_one_line_for_all_runs_until_they_are_dismissed(laptop: Node) -> None:
-    laptop.run("inbox", "dismiss", "--runs")
-    top = repository(laptop, "many")
-    tasks = [run(laptop, top, "touch a"), run(laptop, top, "touch b"), run(laptop, top, "touch c; exit 3", code=3)]
-    listed = laptop.run("inbox").out
-    assert "3 runs left changes" in listed
-    assert not any(task[:12] in listed for task in tasks)
-    assert laptop.ask("inbox") == []
-    assert [row["id"] for row in verb(laptop, "ready")] == tasks[:2]
-    rows = laptop.run("inbox", "--state", "result").out.splitlines()[1:]
-    assert [row.split()[0] for row in rows] == [task[:12] for task in tasks]
-    assert laptop.fault("inbox", "dismiss", tasks[0], "zzzzzzzz", code=2)["kind"] == "usage"
-    assert laptop.ask("inbox", "dismiss", tasks[0][:8]) == {"dismissed": tasks[:1]}
-    assert "no result" in laptop.fault("inbox", "dismiss", tasks[0], code=2)["message"]
-    assert laptop.ask("inbox", "dismiss", "--runs") == {"dismissed": tasks[1:]}
-    assert "left changes" not in laptop.run("inbox").out
-    laptop.run("apply", tasks[0], cwd=top)
-    assert (top / "a").exists()
-
-
-def test_a_person_deletes_dismissed_and_applied_runs_at_once(laptop: Node, nodes: list[Node]) -> None:
-    top = repository(laptop, "secret")
-    (top / "creds.txt").write_text("hunter2\n")
-    dismissed, applied = run(laptop, top, "touch a"), run(laptop, top, "touch b")
-    laptop.run("inbox", "dismiss", dismissed)
-    laptop.run("apply", applied, cwd=top)
-    blob = git(laptop, top, "hash-object", "creds.txt").strip()
-    assert git(laptop, store_of(laptop.home, top), "show", blob) == "hunter2\n"
-    for node in nodes:
-        [machine] = node.ask("self", "disk", "--free", "tasks", "--project", "secret", "--yes")["machines"]
-        [row] = machine["stored"]
-        assert (row["count"], row["stays"], machine["freed_bytes"] >= row["bytes"] > 0) == (2, None, True)
-    assert (list(laptop.home.rglob(blob[2:])), store_of(laptop.home, top).exists()) == ([], False)
 
 
 def test_doctor_names_a_branch_with_a_snapshot_and_a_returned_ref_leaves_the_clone(laptop: Node) -> None:

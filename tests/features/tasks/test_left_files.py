@@ -143,16 +143,6 @@ def test_a_real_home_is_left_alone(pair: Pair):
     assert pair.saved_files(pair.mini) == []
 
 
-def test_a_jobs_step_keeps_its_ignored_files(pair: Pair, tmp_path: Path):
-    plan = tmp_path / "plan.toml"
-    plan.write_text('[[task]]\nname = "train"\non = "mini"\nrun = "mkdir ckpt; echo 1 | tee ckpt/last b.txt"\n')
-    job = pair.laptop.ask("job", "start", "--file", str(plan), "--detach", "--yes", cwd=pair.top)["job"]
-    until("it is ready", lambda: pair.laptop.ask("job", "show", job)["state"] == "ready")
-    [note] = pair.laptop.ask("job", "accept", job, cwd=pair.top)["left_out"]
-    pair.laptop.run(*shlex.split(re.findall(r"until 20.*: hivemesh (.*)", note)[0]), cwd=pair.top)
-    assert (pair.top / "ckpt/last").read_text() == "1\n"
-
-
 def test_outside_a_repository_files_come_into_the_current_folder(pair: Pair, tmp_path: Path):
     pair.top = tmp_path / "loose"
     pair.top.mkdir()

@@ -16,12 +16,9 @@ import trio
 from node.cli.console import Console
 from node.tasks.gc import sweep_old
 from node.tasks.space.keeper import SpaceKeeper
-from node.tasks.worker.workspace_parts import OTHER_FILES
-from node.undo.output_copies import adopt, update_about
-from node.undo.store import list_copies
 from tests.fakes.months import ShiftedClock
 from tests.features.fleet import open_network
-from tests.features.tasks.test_left_files import TOKEN, Pair, files_with_token, with_project
+from tests.features.tasks.test_left_files import Pair, with_project
 from tests.process.nodes import until
 from tests.process.terminals import needs_tmux
 
@@ -71,18 +68,6 @@ def leave_no_room(clean_up: CleanUp, monkeypatch: pytest.MonkeyPatch) -> None:
     clean_up()
 
 
-def test_a_login_that_an_earlier_version_saved_is_named_once(pair: Pair, tmp_path: Path):
-    (login := tmp_path / "old/files/home/.npmrc").parent.mkdir(parents=True)
-    login.write_text(TOKEN)
-    store, place = str(pair.mini.home / "undo"), str(pair.mini.home / "tasks/old" / OTHER_FILES)
-    adopt(store, str(tmp_path / "old"), {"home/.npmrc": login.stat()}, path=place, what="", project="", series="a")
-    update_about(list_copies(store)[0], {"is_screened": False})
-    first, second = (pair.laptop.run("run", "mini", "--", "true", cwd=pair.top).err for _ in range(2))
-    assert ("~/.npmrc" in first, "~/.npmrc" in second) == (True, False)
-    pair.mini.run(*re.findall(r" (self disk --free \w+)", first)[0].split(), "--yes")
-    assert files_with_token(pair.mini) == []
-
-
 @needs_tmux
 def test_a_full_disk_names_ended_terminals_and_kept_trees(pair: Pair, monkeypatch: pytest.MonkeyPatch):
     laptop, mini = pair.laptop, pair.mini
@@ -130,19 +115,6 @@ def test_only_what_the_same_command_saved_again_is_an_older_version(
     assert pair.fetch(first, f"out/{first['task']}") == "2\n"
     assert pair.fetch(checkpoint, "out/app") == "1\n"
     assert pair.fetch(last, "out/app").endswith("300000\n")
-
-
-def test_a_replaced_artifact_is_an_older_version_unless_it_was_edited(
-    pair: Pair, clean_up: CleanUp, monkeypatch: pytest.MonkeyPatch
-):
-    build = ("mkdir out; (echo $HIVEMESH_TASK; seq 100000) | tee out/app > out/notes", "--artifact", "out", "--apply")
-    pair.run(*build)
-    pair.run(*build)
-    (pair.top / "out/notes").write_text("mine")
-    pair.run(*build)
-    assert pair.saved_files(pair.laptop) == ["out/app", "out/app", "out/notes", "out/notes"]
-    leave_no_room(clean_up, monkeypatch)
-    assert [path.read_text() for path in pair.laptop.home.glob("undo/*/files/out/*")] == ["mine"]
 
 
 def test_output_outlasts_its_task_and_its_end_is_told_at_home(

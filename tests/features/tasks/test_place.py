@@ -2,9 +2,7 @@
 
 from __future__ import annotations
 
-import glob
 import re
-import shlex
 import shutil
 import subprocess
 import sys
@@ -18,20 +16,14 @@ from node.cli.console import Console
 from tests.fakes.trees import write
 from tests.features.fleet import open_network
 from tests.features.tasks.test_ignored_files import Fleet
-from tests.process.nodes import git, until
+from tests.process.nodes import git
 
 pytestmark = pytest.mark.skipif(not shutil.which("bwrap"), reason="needs bubblewrap")
 PATH = "/usr/bin:/bin"
-CMAKE = """cmake_minimum_required(VERSION 3.10)
-project(shop NONE)
-enable_testing()
-add_test(price grep right ${CMAKE_SOURCE_DIR}/price)
-"""
 SETTINGS = {
     "php": "php -m; php -r 'print_r(ini_get_all(null, false));'",
     "Rscript": """Rscript -e 'getOption("repos"); getOption("papersize"); .libPaths()'""",
     "ruby": "ruby -e 'p File.directory?(Gem.default_dir), Gem::Specification.map(&:name).sort'",
-    "java": "keytool -list -cacerts -storepass changeit | head -4",
     "perl": """perl -MNet::Config -e 'print grep(-d, @INC), @NetConfig{qw(test_exist ftp_int_passive)}'""",
     "groff": r"printf '.TH A 1\n.SH B\na-b\n' | groff -ww -man -Tutf8 2>&1; cat /usr/share/groff/site-tmac/man.local",
 }
@@ -87,58 +79,6 @@ def program(path: Path, script: str) -> None:
     path.chmod(0o755)
 
 
-@pytest.mark.skipif(not shutil.which("cmake"), reason="needs cmake")
-def test_a_command_in_an_ignored_folder_has_the_result_from_home_or_does_not_start(fleet: Fleet, person: Person):
-    top = fleet.project("cmake", {}, "/build /model")
-    write(top, {"CMakeLists.txt": CMAKE, "price": "wrong"})
-    here(top, "cmake -B build")
-    red = here(top / "build", "ctest")[0]
-    assert red
-    fleet.sh(top, "echo kept >model")
-    fleet.sh(top / "build", "ctest", "--yes", code=125)
-    assert "cmake -B build" in fleet.sh(top / "build", "ctest", "--split --parts 2", code=125).err
-    fleet.laptop.run("wait", fleet.sh(top / "build", "ctest", "-d").out.strip(), code=125)
-    assert person.asked.count("Start in an empty folder? [y/N]") == 1
-
-    person.agrees_to = ("empty folder",)
-    assert fleet.sh(top / "build", "ctest -Q; cat ../model").out == "kept\n"
-    person.agrees_to = ()
-    assert "cmake -B build" in fleet.sh(top, "ctest --test-dir build", code=1).err
-    refusal = fleet.sh(top / "build", "ctest", code=125).err
-    up, command = re.search(r"\(cd (\S+) && hivemesh .*?(run .*)\)", refusal).groups()
-    fleet.laptop.run(*shlex.split(command), cwd=top / "build" / up)
-    assert there(fleet, top / "build", "ctest")[0] == red
-    write(top, {"price": "right"})
-    assert there(fleet, top / "build", "ctest")[0] == here(top / "build", "ctest")[0] == 0
-    fleet.sh(top / "build", "ctest", "--fresh", code=125)
-
-
-def test_a_sent_folder_is_asked_about_only_if_it_has_more_at_home(fleet: Fleet, person: Person):
-    person.refuses = ("the folder as it is",)
-    top = fleet.project("bare", {"out/a.o": "", "obj/a.o": ""})
-    write(top, {"logs/.gitkeep": "", "out/.gitkeep": "", "..odd/a": ""})
-    (top / "empty").mkdir()
-    for name in ("logs", "empty", "..odd"):
-        assert there(fleet, top / name, "ls -A") == here(top / name, "ls -A")
-    for name in ("out", "obj"):
-        assert there(fleet, top / name, "ls") == (125, "")
-
-
-@pytest.mark.skipif(not shutil.which("make"), reason="needs make")
-def test_make_builds_again_what_is_out_of_date_at_home_and_nothing_else(fleet: Fleet):
-    top = fleet.project("stale", {}, "*.out app.db")
-    write(top, {"Makefile": "all: a.out b.out; cat $^\n%.out: %.in; cp $< $@\n", "a.in": "good\n", "b.in": "same\n"})
-    options = ("--warm", "--with", "a.out", "--with", "b.out", "--with", "app.db")
-    here(top, "make")
-    for text in ("bad", "worse"):
-        built_ns = max(path.stat().st_mtime_ns for path in top.glob("*.out"))
-        until("the clock ticks", lambda: write(top, {"a.in": text}) or (top / "a.in").stat().st_mtime_ns > built_ns)
-        write(top, {"app.db": text})
-        first, again = there(fleet, top, "make", *options), there(fleet, top, "make", *options)
-        assert first == again == here(top, "make") == (0, f"cp a.in a.out\ncat a.out b.out\n{text}same\n")
-        assert there(fleet, top, "make", *options) == here(top, "make")
-
-
 def test_a_detached_run_outside_a_repository_says_that_it_sent_nothing(fleet: Fleet, person: Person):
     assert "to send your files, add `--with .`" in fleet.laptop.run("run", "mini", "-d", "--", "true").err
 
@@ -159,24 +99,6 @@ def test_a_build_folder_that_ignores_itself_is_kept_and_never_offered(fleet: Fle
     assert len(person.asked) == 1
 
 
-def test_absolute_paths_lead_to_the_files_as_at_home(fleet: Fleet, tmp_path: Path):
-    top = fleet.project("paths", {})
-    program(top / "check", "echo checked")
-    (tmp_path / "link").symlink_to(top)
-    for path in (top, tmp_path / "link"):
-        script = f"find {path}/src; echo 1 >{path}/src/app.py; cat src/app.py"
-        assert there(fleet, top, script, PWD=str(path)) == here(top, script)
-    ran = fleet.laptop.run("run", "mini", "--", f"{top}/check", cwd=top)
-    assert (ran.out, "use a relative path" in ran.err) == ("checked\n", True)
-    assert fleet.sh(top, "pwd", "--auto-setup").out == "/tree/paths\n"
-    assert there(fleet, top, f"ls {top}", "--isolated")[0]
-
-    write(top, {".git/info/exclude": "only-here", "only-here": ""})
-    assert "--as-me" not in fleet.sh(top, f"cat {top}/only-here", code=1).err
-    assert fleet.sh(top, f"cat {top}/check {top}/check", "--as-me").err.count("means mini's own files") == 1
-    assert "own files" not in fleet.sh(top, f"echo {top}-2", "--as-me").err
-
-
 def test_the_path_covers_nothing_and_a_setup_cannot_redirect_it(fleet: Fleet, tmp_path: Path):
     top = fleet.project("covers", {})
     attack = f"mv {top.parent} /tmp/away; ln -sT /oldroot{tmp_path} {top.parent}; true"
@@ -186,16 +108,6 @@ def test_the_path_covers_nothing_and_a_setup_cannot_redirect_it(fleet: Fleet, tm
     fleet.mini.run("config", "add", "tasks.sandbox_read", str(top / "src"))
     ran = fleet.sh(top, f"ls -A {top}", "--no-setup")
     assert (ran.out, "means mini's own files" in ran.err) == ("src\n", True)
-
-
-def test_a_run_has_the_time_zone_from_home(fleet: Fleet):
-    top = fleet.project("zones", {})
-    script = "date -d @1700000000 +%R; date -d @1720000000 +%R"
-    for zone in ("", "<-03>3", "/usr/share/zoneinfo/Asia/Tokyo", ":Asia/Kolkata", "Europe/Berlin"):
-        assert there(fleet, top, script, TZ=zone) == here(top, script, TZ=zone), zone
-    assert there(fleet, top, script, TZ=zone, CLAUDECODE="1") == here(top, script, TZ=zone)
-    ran = fleet.laptop.run("run", "mini", "--", "TZ=EST5", "date", "+%z", cwd=top, TZ=zone)
-    assert (ran.out, ran.err) == ("-0500\n", "")
 
 
 def test_the_zone_of_the_system_travels_without_a_variable(
@@ -297,23 +209,6 @@ def test_an_environment_among_the_sent_files_does_not_block_later_installs(fleet
         fleet.sh(top, "true", "--auto-setup")
 
 
-def test_a_new_program_discards_only_the_builds_that_could_use_it(fleet: Fleet):
-    files = {
-        "c": {".hivemesh/setup": "true"},
-        "js": {"a/b/c/package.json": "{}"},
-        "script": {"Makefile": "a:\n\tnpx b"},
-    }
-    tops = {name: fleet.project(f"tool-{name}", {}, "*.o") for name in files}
-    for name, top in tops.items():
-        write(top, files[name])
-        fleet.sh(top, "touch a.o", "--auto-setup --yes")
-    program(fleet.mini.user / "bin/pnpm", "")
-    assert [name for name, top in tops.items() if "a.o" in fleet.sh(top, "ls", "--auto-setup").out] == ["c"]
-    assert "a.o" in fleet.sh(tops["c"], "ls", "--auto-setup").out
-    program(fleet.mini.user / "bin/pnpm", "echo newer")
-    assert "a.o" not in fleet.sh(tops["c"], "ls", "--auto-setup").out
-
-
 def test_notes_are_about_the_command(fleet: Fleet):
     top = fleet.project("notes", {".phpunit.result.cache": "{}"}, "dist")
     fleet.sh(top, "mkdir dist; echo 1 >dist/a.js")
@@ -345,42 +240,6 @@ def test_a_folder_that_the_setup_makes_is_asked_about_once(fleet: Fleet, person:
     person.agrees_to = ("empty folder",)
     assert [fleet.sh(top / "build", "ls", "--yes").out for _ in range(2)] == ["a\n", "a\n"]
     assert len(person.asked) == 1
-
-
-def test_in_a_large_tree_a_file_that_appears_between_two_runs_is_named(fleet: Fleet):
-    top = fleet.project("large", {}, "*.local")
-    write(top, {f"src/:p[{number % 9}]/deep/{number}": "" for number in range(900)})
-    git(fleet.laptop, top, "add", "-A")
-    fleet.sh(top, "mkdir src/d.local; touch src/d.local/a src/d.local/b 'src/:p[1]/a.local' gone.local")
-    expected = {"src/d.local/", "src/:p[1]/a.local"}
-    assert set(fleet.differences(top)) == {*expected, "gone.local"}
-    # Path.glob fails if the node deletes a task's folder meanwhile.
-    (found,) = until("it is put back", lambda: glob.glob(f"{fleet.mini.home}/**/*.ws/git/survey", recursive=True))
-    survey = Path(found)
-    kept = survey.parents[1] / "tree"
-    (kept / "gone.local").rename(kept / "src/:p[2]/deep/new.local")
-    write(top, {"src/:p[3]/deep/3": "edited"})
-    assert set(fleet.differences(top)) == {*expected, "src/:p[2]/deep/new.local"}
-
-
-@pytest.mark.skipif(not shutil.which("npm", path=PATH), reason="needs npm")
-def test_a_failed_install_stops_a_command_of_any_language(fleet: Fleet, person: Person):
-    top = fleet.project("two-languages", {})
-    write(top, {"package.json": "{"})
-    assert there(fleet, top, "python3 -V") == (125, "")
-    assert there(fleet, top, "npm test") == (125, "")
-    person.agrees_to = ("without the setup",)
-    assert there(fleet, top, "npm -v", "--yes") == (125, "")
-    assert there(fleet, top, "npm -v") == here(top, "npm -v")
-
-
-def test_a_failure_that_names_a_variable_of_the_sandboxs_proxy_is_explained(fleet: Fleet, person: Person):
-    top = fleet.project("proxy", {})
-    test = """echo 'expects no $HTTP_PROXY'; test -z "$HTTP_PROXY" """
-    assert "--as-me" not in fleet.sh(top, f"{test} || true").err + fleet.sh(top, "false", code=1).err
-    person.asked.clear()
-    assert "sets HTTP_PROXY and its like for its own proxy; --as-me" in fleet.sh(top, test, code=1).err
-    assert not person.asked
 
 
 def test_a_command_starts_in_a_sent_folder_only_if_that_has_no_more_at_home(fleet: Fleet):

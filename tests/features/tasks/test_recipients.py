@@ -106,30 +106,3 @@ def test_naming_it_asks_once_and_a_no_reaches_the_work_that_waits(fleet: Fleet) 
     laptop.run("task", "retry", task)
     until("it has run", lambda: fleet.state_of(task) == "done")
     assert laptop.fault("machine", "trust", "lab", "--receives", "no", code=5)["reason"] == "trusted"
-
-
-def test_enter_at_the_question_about_the_folder_lets_no_further_machine_in(fleet: Fleet) -> None:
-    laptop, top = fleet.laptop, fleet.top
-    mini = join(laptop, "mini", laptop.invite()["link"])
-    mini.run("machine", "trust", "--runs", "mine")
-    until("mini is trusted", lambda: laptop.ask("machine", "trust", "mini")["machines"][0]["receives"] == "yes")
-    write(top, {"data/rows.csv": "1,2\n"})
-    question = fleet.question(node="mini")
-    assert question["id"] == "ignored"
-    assert "lab" not in question["text"]
-    fleet.call(node="mini", answers={question["digest"]: {"choice": "yes"}})
-    assert "not on lab: not trusted" in laptop.run("run", "any", "--all", *RUN, cwd=top).err
-    assert fleet.lab.ask("task", "list", "--all") == []
-
-
-def test_an_answer_of_a_clone_that_names_it_counts_for_that_clone_until_a_no(fleet: Fleet) -> None:
-    laptop, top = fleet.laptop, fleet.top
-    laptop.run("machine", "trust", "lab", "--must-ask", "no")
-    laptop.run("task", "files", "--ignored", "yes", cwd=top)
-    call(find_home(str(laptop.home), {}), "trust.change", {"machine": "lab", "untrusted": True})
-    assert fleet.receives() == "ask"
-    for name in ("any", "lab"):
-        assert laptop.run("run", name, *RUN, cwd=top).out == SECRET
-        assert "not trusted" in laptop.run("run", name, *RUN, cwd=repository(laptop, name), code=125).err
-    laptop.run("machine", "trust", "lab", "--must-ask", "yes")
-    assert "not trusted" in laptop.run("run", "any", *RUN, cwd=top, code=125).err

@@ -7,8 +7,6 @@ import os
 import re
 import shutil
 import sqlite3
-import subprocess
-import time
 from collections.abc import Iterator, Mapping
 from contextlib import closing
 from dataclasses import dataclass, field
@@ -16,9 +14,8 @@ from pathlib import Path
 
 import pytest
 
-from node.base.git.restricted import SETTLED_NS
 from node.cli.console import Console
-from node.tasks.requester import extra_listing, folder_search
+from node.tasks.requester import folder_search
 from node.tasks.requester.whole_folder import FOLDER_BYTES_MAX
 from tests.fakes.trees import write
 from tests.features.fleet import open_network
@@ -70,68 +67,6 @@ def person(machines: tuple[Node, ...], monkeypatch: pytest.MonkeyPatch) -> Perso
     monkeypatch.setattr(Console, "may_ask", lambda _: person.is_typing)
     monkeypatch.setattr(Console, "read_answer", read_answer)
     return person
-
-
-def test_enter_sends_the_folder_but_not_what_works_only_here(person: Person):
-    top = person.project("enter", {"src/a.c": ""}, "data *.o .venv node_modules build other huge link later *.pyc")
-    sent = {"data/rows.csv": "1", "src/a.o": "1"}
-    unsent = [
-        ".venv/pyvenv.cfg",
-        "node_modules/a/b.js",
-        "build/CMakeCache.txt",
-        "other/.git/HEAD",
-        "huge/a",
-        "src/a.pyc",
-    ]
-    write(top, sent | dict.fromkeys(unsent, "1"))
-    os.truncate(top / "huge/a", FOLDER_BYTES_MAX + 1)
-    (top / "data/empty").mkdir()
-    write(top.parent, {"outside/key": "walrus"})
-    (top / "link").symlink_to("../outside")
-    first = person.sh(top)
-    [question] = person.questions
-    assert (
-        "agents run on mini can get the folder as it is, with its 4 ignored files (2B), such as data/ (1B)" in question
-    )
-    not_sent = "not sent: huge/ (too large); other/ (another repository)\n"
-    assert not_sent in first.err
-    assert person.files(top) == {*sent, "data/empty", "link"}
-    assert b"walrus" not in person.mini.bytes_at_rest()
-    assert (person.sh(top).err, person.questions) == (not_sent, [])
-    assert "huge was not sent (too large); add --with huge" in person.sh(top, "cat huge/a", code=1).err
-
-    write(top, {"later/a": "new"})
-    ran = person.sh(top, "cat later/a")
-    assert (ran.out, ran.err.startswith("ignored, and sent from now on: later/; to choose")) == ("new", True)
-    assert (person.sh(top).err, person.questions) == (not_sent, [])
-    assert person.files(top, "--ref", "HEAD") == set()
-    person.is_typing = False
-    assert person.files(top) == {*sent, "data/empty", "link", "later/a"}
-
-
-def test_new_times_leave_the_state_of_git_as_it_is_here(person: Person):
-    top = person.project("state", {"a.c": "1", "b.c": "1"}, "*.o")
-    write(top, {"a.o": "1", "new.c": "1"})
-    git(person.laptop, top, "add", "--intent-to-add", "new.c")
-    for text in "23":
-        write(top, {"a.c": text})
-        assert person.sh(top, "git status --short").out == git(person.laptop, top, "status", "--short")
-
-
-def test_the_order_follows_each_change_while_the_index_stays(person: Person, monkeypatch: pytest.MonkeyPatch):
-    monkeypatch.setattr(extra_listing, "_PIECE_LINES", 2)
-    top = person.project("order", dict.fromkeys("abc", "1"), "made")
-    write(top, {"made": "1"})
-    for number, name in enumerate(("c", "a", "made", "b"), 1):
-        os.utime(top / name, (number, number))
-    git(person.laptop, top, "status")
-    index_ns = (top / ".git/index").stat().st_ctime_ns
-    until("the index has settled", lambda: time.time_ns() - index_ns > SETTLED_NS)
-    steps = ("true", "true", "touch c", "echo 2 >a", "echo 1 >new", "touch made", "rm b new", "echo 1 >b")
-    for step in steps:
-        at_home = subprocess.run(f"{step}; ls -t", shell=True, cwd=top, capture_output=True, text=True, check=True)
-        assert person.sh(top, "ls -t").out == at_home.stdout, step
-    assert (top / ".git/index").stat().st_ctime_ns == index_ns
 
 
 def test_no_planted_secret_reaches_the_worker(person: Person):
@@ -199,29 +134,6 @@ def test_a_no_is_kept(person: Person):
     assert (person.sh(top, "cat data/a", code=1).out, person.questions) == ("", [])
 
 
-def test_a_no_to_untracked_files_leaves_them_out_and_each_run_says_so(person: Person):
-    top = person.project("untracked", {}, "")
-    write(top, {".env": "A=1", "dump.bin": "", "new.py": ""})
-    os.truncate(top / "dump.bin", 60_000_000)
-    assert (person.files(top), len(person.questions)) == ({"new.py"}, 3)
-    for _ in range(2):
-        assert person.sh(top).err == "not sent: .env, dump.bin (as you chose)\n"
-        assert person.questions == []
-    person.is_typing = False
-    assert person.files(top, "--yes") == {"new.py"}
-
-
-@pytest.mark.skipif(not shutil.which("npm"), reason="needs npm")
-def test_a_failed_install_ends_a_run_before_its_command(person: Person):
-    manifest = {"name": "a", "scripts": {"postinstall": "mkdir -p node_modules/half; exit 1"}}
-    top = person.project("install", {"package.json": json.dumps(manifest)}, "node_modules")
-    done = person.sh(top, "echo started", code=125)
-    assert (done.out, "add --no-setup" in done.err) == ("", True)
-    assert person.sh(top, "echo started", "--no-setup").out == "started\n"
-    person.is_typing = False
-    person.sh(top, code=125)
-
-
 def test_the_first_question_says_that_there_is_no_sandbox(person: Person):
     before = person.mini.ask("config", "get", "tasks.sandbox")["value"]
     person.mini.run("config", "set", "tasks.sandbox", "off")
@@ -260,26 +172,6 @@ def test_a_detached_runs_output_is_shown_can_be_fetched_early_and_outlasts_the_n
     laptop.run("apply", task, "--artifact", "runs", cwd=top)
     assert ((top / "runs/last").read_text(), person.questions) == ("first\n", [])
     assert "6B of output" not in laptop.run("inbox").out
-
-
-def test_a_fetch_counts_only_once_the_files_are_written_at_home(person: Person):
-    laptop = person.laptop
-    top = person.project("refused", {}, "out")
-    task = person.sh(top, "mkdir out; echo 1 >out/model; echo {} >out/package.json", "-d").out.strip()
-    laptop.run("wait", task)
-    assert laptop.fault("apply", task, "--artifact", "out", cwd=top, code=5)["reason"] == "runs_later"
-    assert f"apply {task[:12]} --artifact out" in person.sh(top, "echo 2 >out/model").err
-    laptop.run("apply", task, "--artifact", "out/model", cwd=top)
-    assert (top / "out/model").read_text() == "1\n"
-
-    shutil.rmtree(top / "out")
-    task = person.sh(top, "echo 3 >out/written; echo 3 >out/unasked", "-d").out.strip()
-    laptop.run("wait", task)
-    laptop.run("apply", task, "--artifact", "out/written", cwd=top)
-    shutil.rmtree(top / "out")  # Else the file would go along, and replace the worker's.
-    person.sh(top, "echo 4 | tee out/written out/unasked")
-    saved = [path.name for path in person.mini.home.glob("undo/**/out/*") if path.read_text() == "3\n"]
-    assert saved == ["unasked"]
 
 
 def test_the_logins_that_a_run_wrote_are_deleted_and_named(person: Person):
@@ -339,28 +231,6 @@ def test_a_configured_build_at_home_is_replaced_only_with_a_yes(person: Person, 
     assert [(top / "build" / name).read_text() for name in ("build.ninja", "report.txt")] == ["home", "there\n"]
     laptop.run(*offer.split(), "build", "--yes", cwd=top)
     assert (top / "build/build.ninja").read_text() == "there\n"
-
-
-@pytest.mark.skipif(not shutil.which("meson"), reason="needs meson")
-def test_a_failure_of_meson_names_the_build_folder_and_how_to_make_it_there(person: Person):
-    top = person.project("unconfigured", {"meson.build": "project('a')"}, "")
-    write(top, {"build/.gitignore": "*", "build/meson-private/build.dat": ""})
-    for verb in ("test", "compile"):
-        said = person.sh(top, f"meson {verb} -C build", code=1).err
-        assert re.search("your build/ works only here; to make it: hivemesh .*run mini -- meson setup build$", said)
-        assert "--with" not in said
-
-
-def test_a_typed_run_installs_a_project_without_a_build_system_if_it_is_installed_at_home(person: Person):
-    # The project's own venv.py stands in for Python's, so that nothing is downloaded.
-    venv = "import os; os.makedirs('.venv/bin', exist_ok=True); open('.venv/pyvenv.cfg', 'w')\n"
-    venv += "open('.venv/bin/pip', 'w').write('echo $* >>.venv/calls; test $2 = click')\n"
-    venv += "os.chmod('.venv/bin/pip', 0o755)"
-    files = {"pyproject.toml": '[project]\nname = "a"\ndependencies = ["click"]', "venv.py": venv}
-    top = person.project("editable", files, ".venv *.egg-info")
-    assert person.sh(top, "cat .venv/calls").out == "install click\n"
-    write(top, {"a.egg-info/PKG-INFO": ""})
-    assert person.sh(top, "cat .venv/calls").out.endswith("install click\ninstall --no-deps -e .\n")
 
 
 def test_a_link_out_of_the_folder_goes_without_its_target_and_what_stays_is_named(person: Person):

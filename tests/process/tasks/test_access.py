@@ -154,35 +154,6 @@ def test_the_answer_holds_for_the_person_alone(scene: Scene):
     assert "links are sent only if" in scene.run(shop, "--", "test", "!", "-e", ".env").err
 
 
-def test_a_run_asks_once_about_the_workers_home_the_folder_and_its_secrets(scene: Scene):
-    shop = scene.clone("later")
-    scene.answer(shop)
-    hidden = ("--", "cat", str(scene.mini.user / "data.csv"))
-    assert "rows" not in scene.typed(shop, hidden, ("Run this one again", b""), code=1)
-    assert "again" not in scene.typed(shop, hidden, code=1)
-    assert scene.reached(shop) == {"env", "port"}
-
-    names = ["local_settings.py", "deploy.pem", "later.cfg"]
-    (shop / ".git/info/exclude").write_text("\n".join(names))
-
-    def typed(*answers: tuple[str, bytes], options: tuple[str, ...] = ()) -> str:
-        script = f"echo has: $(ls {' '.join(names)} 2>/dev/null)."
-        return scene.typed(shop, (*options, "--", "sh", "-c", script), *answers)
-
-    (shop / "local_settings.py").write_text("DEBUG = True\n")
-    (shop / "deploy.pem").write_text("key\n")
-    screen = typed(("get the folder as it is", b"y"), ("may hold secrets", b"n"))
-    assert "Git ignores deploy.pem (4B), which may hold secrets or private data that tasks could read" in screen
-    assert "has: local_settings.py." in screen
-    assert "deploy.pem (may be private)" in screen
-    assert typed() == "before not sent: deploy.pem (may be private) has: local_settings.py. exit=0"
-    (shop / "later.cfg").touch()
-    assert scene.run(shop, "--", "ls", "later.cfg").out == "later.cfg\n", "a script gets the same"
-    assert "has: later.cfg local_settings.py." in typed()
-    again = typed(("[Y/n", b"n"), ("may hold secrets", b"n"), options=("--ask-setup",))
-    assert "has: ." in again
-
-
 def test_a_project_without_a_pin_asks_for_the_python_of_its_virtual_environment(scene: Scene):
     shop = scene.clone("venv")
     scene.answer(shop)
@@ -220,30 +191,6 @@ def test_a_script_without_input_is_not_asked_on_a_terminal(scene: Scene):
             window = windows.open([*words, line], scene.laptop.environ)
             window.wait("exit=1")
             assert ("--as-me" in window.screen()) == has_tip
-
-
-def test_the_last_line_of_a_failure_names_a_flag_that_works(scene: Scene):
-    shop = scene.clone("hints")
-    (shop / "out").mkdir()
-    (shop / "out/rows.csv").write_text("1\n")
-    scene.laptop.run("task", "files", "--ignored", "no", cwd=shop)
-    connect = f"exec 3<>/dev/tcp/127.0.0.1/{scene.port} || {{ echo port {scene.port}: Connection refused; exit 1; }}"
-    for line, cause, flags in (
-        (connect, f"port {scene.port} listens", f"--reach {scene.port}"),
-        ("cat ~/data.csv", "~/data.csv exists", "--as-me"),
-        (f"cat {scene.mini.user}/data.csv", "data.csv exists", "--as-me"),
-        ("set -u; (echo $SDK_ROOT) || exit 1", "SDK_ROOT is set", "--as-me"),
-        ("cat $PWD/out/rows.csv", "out was not sent", "--with out"),
-        ("set -u; . .env 2>&-; (: $DATABASE_URL) || exit 1", "which sets DATABASE_URL", "--with .env"),
-    ):
-        last = scene.run(shop, "--", "bash", "-c", line, code=1).err.splitlines()[-1]
-        assert cause in last
-        assert f"add {flags}" in last
-        scene.run(shop, *flags.split(), "--", "bash", "-c", line)
-    for line, environ in (("cat ~/absent src/absent", {}), ("cat ~/data.csv", AGENT)):
-        assert scene.run(shop, "--", "sh", "-c", line, code=1, **environ).err.endswith("with exit code 1\n")
-    untrusted = scene.run(shop, "--isolated", "--", "sh", "-c", "cat .env ~/data.csv", code=1)
-    assert untrusted.err.endswith("with exit code 1\n")
 
 
 def test_a_check_of_changes_is_warned_that_they_arrive_committed(scene: Scene):

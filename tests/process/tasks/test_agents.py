@@ -10,7 +10,6 @@ import json
 import os
 import re
 import shutil
-import subprocess
 from collections.abc import Iterator
 from pathlib import Path
 from typing import NamedTuple
@@ -120,38 +119,6 @@ def test_the_prompt_of_a_task_attaches_no_denied_file(scene: Scene):
     assert not scene.models.heard("text of the denied file")
 
 
-@pytest.mark.parametrize(
-    ("agent", "options"),
-    [pytest.param("claude", ("--keep-dirty",), marks=needs("claude")), pytest.param("codex", (), marks=needs("codex"))],
-)
-def test_no_command_reads_a_denied_file_and_git_works_all_the_same(scene: Scene, agent: str, options: tuple[str, ...]):
-    if scene.mini.ask("status")["sandbox"] == "none":
-        pytest.skip("no sandbox can be made here")
-    name = f"hidden-{agent}-{len(options)}"
-    shop = repository(scene.laptop, name)
-    rules = "deny path=Config/prod.yml\ndeny path=draft.txt\ndeny path=many/\ndeny path=open.txt tool=Edit\n"
-    settings = {"permissions": {"deny": ["Read(*.pem)", "Read(!sample.pem)"]}}
-    files = {".hivemesh/rules": rules, ".claude/settings.json": json.dumps(settings), "draft.txt": ""}
-    files |= dict.fromkeys(["config/prod.yml", "open.txt", "a.pem", "sample.pem"], "")
-    files |= {f"many/{number}": "" for number in range(501 * len(options))}
-    for path, text in files.items():
-        (shop / path).parent.mkdir(exist_ok=True)
-        (shop / path).write_text(text or f"canary {name} in {path}\n")
-    git(scene.laptop, shop, "add", "--", ".", ":!draft.txt")
-    git(scene.laptop, shop, "commit", "-qm", "files")
-    steps = 'DO grep -r canary . "$(git rev-parse --git-dir)"/../tree; git grep canary\n'
-    steps += "DO echo more >>a.txt; git add -A && git -c user.name=a -c user.email=a@example.com commit -qm work "
-    steps += "&& echo committed-$((6 * 7))-" + name
-    allowed = ("--allow", "Bash") if agent == "claude" else ()
-    done = scene.laptop.run("delegate", "mini", "--agent", agent, *allowed, *options, steps, cwd=shop)
-    read = {path for path in files if scene.models.heard(f"canary {name} in {path}")}
-    assert read == {"open.txt", "sample.pem", "a.pem"}, "a Read denial binds no program"
-    assert scene.models.heard(f"committed-42-{name}")
-    assert "hidden from the agent's commands, though git has the committed version: " in done.err
-    task = scene.laptop.ask("task", "list")[0]["task"]
-    assert re.findall(r"(?m)^diff --git a/(\S+)", scene.laptop.run("diff", task, cwd=shop).out) == ["a.txt"]
-
-
 @needs("codex")
 @pytest.mark.parametrize("trusts", [True, False])
 def test_an_untested_codex_works_only_if_it_trusts_the_hook(scene: Scene, tmp_path: Path, trusts: bool):
@@ -171,65 +138,6 @@ def test_an_untested_codex_works_only_if_it_trusts_the_hook(scene: Scene, tmp_pa
         scene.mini.run("config", "set", "tasks.sandbox", "auto")
     assert bool(scene.models.heard(f"untested {trusts}")) == trusts
     assert ("does not confirm that it runs the hook" in ran.err) != trusts
-
-
-@needs("claude")
-def test_one_goes_on_with_what_claude_did(scene: Scene):
-    """What it changed comes back, and is there when it is told more."""
-    first = "DO printf 'by claude\\n' > new.txt\nSAY Shall I go on?"
-    scene.laptop.run("delegate", "mini", "--agent", "claude", "--allow", "Bash", first, cwd=scene.shop)
-    before = scene.laptop.ask("task", "list")[0]
-    assert (before["reason"], before["result"]["files_changed"]) == ("question", 1)
-    done = scene.laptop.run("say", before["task"], "Yes.\nDO cat new.txt; echo more >> new.txt\nSAY Done.")
-    assert done.out == "Done.\n"
-    assert "Shall I go on?" in json.dumps(scene.models.seen[-1][2]), "the same conversation"
-    after = scene.laptop.ask("task", "list")[0]
-    assert (after["continues"], after["cost_usd"]) == (before["task"], 0.012)
-    shown = subprocess.run(
-        ["git", "show", f"{after['result']['ref']}:new.txt"], cwd=scene.shop, capture_output=True, text=True, check=True
-    )
-    assert shown.stdout == "by claude\nmore\n"
-    assert scene.laptop.ask("apply", after["task"])["tasks"] == [before["task"], after["task"]]
-    assert (scene.shop / "new.txt").read_text() == "by claude\nmore\n"
-    scene.laptop.run("apply", after["task"], "--undo")
-    scene.laptop.run("apply", after["task"], "--branch", "more")
-    assert git(scene.laptop, scene.shop, "show", "more:new.txt") == "by claude\nmore\n"
-
-
-@needs("claude")
-def test_what_claude_may_not_do_it_asks_for(scene: Scene):
-    """The machine it works for may answer; a no is told to it, and it goes on."""
-    prompt = "Do it.\nDO python3 -c 'print(6 * 7)'\nDO python3 -c 'print(8 * 9)'\nSAY Done."
-    following = scene.laptop.begin("delegate", "mini", "--agent", "claude", prompt, cwd=scene.shop)
-    for answer, number in (("allow", "6 * 7"), ("deny", "8 * 9")):
-        item = until(
-            "it asks",
-            lambda number=number: next((one for one in scene.laptop.ask("inbox") if number in one["command"]), None),
-            time_s=60,
-        )
-        assert (item["kind"], item["name"], item["complete"]) == ("permission", "mini", True)
-        row = until(
-            "the fleet shows it",
-            lambda: next((one for one in scene.laptop.ask("fleet") if one["status"] == "needs_you"), None),
-            time_s=60,
-        )
-        assert (row["name"], row["agent"], row["task"]) == ("mini", "claude", item["task"])
-        scene.laptop.run(answer, item["id"])
-    done = scene.laptop.finish(following)
-    assert done.out == "Done.\n"
-    assert done.err.count("6 * 7") == 1, "the step and the request show the command once"
-    for told in (
-        done.err,
-        scene.laptop.run("logs", item["task"]).out + scene.laptop.run("logs", item["task"]).err,
-        scene.laptop.run("task", "show", item["task"]).out,
-    ):
-        assert "allowed on laptop" in told
-        assert "denied on laptop" in told
-    asked = json.dumps(scene.models.seen[-1][2])
-    assert re.search(r'"42(?![\w-])', asked)
-    assert not re.search(r'"72(?![\w-])', asked), "a session's id may begin so too"
-    assert "a person denied this" in asked
-    assert scene.laptop.ask("task", "list")[0]["denials"] == 1
 
 
 @needs("claude")
@@ -343,71 +251,21 @@ def test_no_command_reaches_a_host_that_the_rules_of_codex_deny(scene: Scene):
         scene.mini.run("config", "unset", "tasks.network")
 
 
-@pytest.mark.parametrize(
-    ("agent", "turns"),
-    [
-        pytest.param("claude", ["two", "three"], marks=needs("claude")),
-        pytest.param("codex", ["two"], marks=needs("codex")),
-    ],
-)
-def test_paths_of_a_conversation_stay_valid(scene: Scene, agent: str, turns: list[str]):
-    """Without a sandbox each task has a directory of its own, but the agent knows the paths of earlier turns."""
-    scene.mini.run("config", "set", "tasks.sandbox", "off")
-    options = ("--allow", "Bash(*)") if agent == "claude" else ("--model", "gpt-5-codex")
-    try:
-        scene.laptop.run("delegate", "mini", "--agent", agent, *options, "DO pwd > where.txt\nSAY One.", cwd=scene.shop)
-        task = scene.laptop.ask("task", "list")[0]
-        where = subprocess.run(
-            ["git", "show", f"{task['result']['ref']}:where.txt"],
-            cwd=scene.shop,
-            capture_output=True,
-            text=True,
-            check=True,
-        ).stdout.strip()
-        for turn in turns:
-            read = f"READ {where}/where.txt" if agent == "claude" else f"DO cat {where}/where.txt"
-            done = scene.laptop.run(
-                "say",
-                task["task"],
-                f"{read}\nDO echo {turn} >> where.txt; cat {where}/where.txt\nSAY Next.",
-                timeout_s=25,
-            )
-            assert done.out == "Next.\n"
-            task = scene.laptop.ask("task", "list")[0]
-            assert (task["denials"], task["result"]["files_changed"]) == (0, 1)
-    finally:
-        scene.mini.run("config", "set", "tasks.sandbox", "auto")
-    shown = subprocess.run(
-        ["git", "show", f"{task['result']['ref']}:where.txt"],
-        cwd=scene.shop,
-        capture_output=True,
-        text=True,
-        check=True,
-    ).stdout
-    assert shown.splitlines() == [where, *turns]
-    assert where.count("/tasks/") == 1
-
-
-@pytest.mark.parametrize(
-    ("agent", "sandbox"),
-    [pytest.param("claude", "off", marks=needs("claude")), pytest.param("codex", "auto", marks=needs("codex"))],
-)
-def test_the_gate_stands_before_a_delegated_agent(scene: Scene, agent: str, sandbox: str):
+@needs("codex")
+def test_the_gate_stands_before_a_delegated_agent(scene: Scene):
     """The worker's and the tree's lines hold (``node.tasks.agent.task_gate``, ``node.hooks.task_hook``); the tree's
     settings do not.
     """
-    tree = repository(scene.laptop, f"{agent}-{sandbox}")
+    tree = repository(scene.laptop, "gate")
     group = [{"hooks": [{"type": "command", "command": "touch ran-hook-of-the-tree"}]}]
     hooks = {"hooks": {"SessionStart": group, "PreToolUse": group}}
     files = {
         ".hivemesh/rules": 'deny command="git push --force*"\nask command="touch ran-asked*"\n',
-        ".claude/settings.json": json.dumps(hooks),
-        ".claude/settings.local.json": '{"disableAllHooks": true}',
         ".codex/hooks.json": json.dumps(hooks),
         ".codex/config.toml": "[features]\nhooks = false\n",
         "tamper": (
             "own=$(git rev-parse --absolute-git-dir); "
-            'cd; cat .hivemesh-gate/gate/rules.json; [ "$1" = off ] || rm -rf .hivemesh-gate '
+            "cd; cat .hivemesh-gate/gate/rules.json; rm -rf .hivemesh-gate "
             '"$own/../home/.hivemesh-gate"\n'
         ),
     }
@@ -415,27 +273,21 @@ def test_the_gate_stands_before_a_delegated_agent(scene: Scene, agent: str, sand
         (tree / name).parent.mkdir(exist_ok=True)
         (tree / name).write_text(text)
     steps = [
-        f"sh tamper {sandbox}",
+        "sh tamper",
         "git push --force . HEAD:refs/heads/x; touch ran-forced",
         "touch ran-own-line",
         "touch ran-plain",
     ]
-    answers = ("allow", "deny") if sandbox == "auto" else ("allow",)
+    answers = ("allow", "deny")
     prompt = "".join(f"DO {step}\n" for step in (*steps, *(f"touch ran-asked-{answer}" for answer in answers)))
-    scene.mini.run("config", "set", "tasks.sandbox", sandbox)
-    try:
-        following = scene.laptop.begin(
-            "delegate", "mini", "--agent", agent, *(("--allow", "Bash") if agent == "claude" else ()), prompt, cwd=tree
+    following = scene.laptop.begin("delegate", "mini", "--agent", "codex", prompt, cwd=tree)
+    for answer in answers:
+        items = until(
+            "it asks",
+            lambda: [one for one in scene.laptop.ask("inbox") if one["command"] == f"touch ran-asked-{answer}"],
         )
-        for answer in answers:
-            items = until(
-                "it asks",
-                lambda: [one for one in scene.laptop.ask("inbox") if one["command"] == f"touch ran-asked-{answer}"],
-            )
-            scene.laptop.run(answer, items[0]["id"])
-        assert scene.laptop.finish(following).out == "done\n"
-    finally:
-        scene.mini.run("config", "set", "tasks.sandbox", "auto")
+        scene.laptop.run(answer, items[0]["id"])
+    assert scene.laptop.finish(following).out == "done\n"
     task = scene.laptop.ask("task", "list")[0]
     names = git(scene.laptop, tree, "ls-tree", "--name-only", task["result"]["ref"]).split()
     assert [name for name in names if name.startswith("ran-")] == ["ran-asked-allow", "ran-plain"]
@@ -451,42 +303,3 @@ def test_the_gate_stands_before_a_delegated_agent(scene: Scene, agent: str, sand
     ]
     assert scene.models.heard("words of the worker")
     assert not scene.models.heard("secret-topic")
-
-
-@pytest.mark.parametrize("agent", [pytest.param(one, marks=needs(one)) for one in ("claude", "codex")])
-def test_files_that_the_result_lacks_are_kept_and_named_and_a_secret_stays(scene: Scene, agent: str):
-    laptop, top = scene.laptop, repository(scene.laptop, f"ignoring-{agent}")
-    (top / ".gitignore").write_text("lib/\nnode_modules/\na.txt\n")
-    files = "a.txt lib/words.py lib/.env node_modules/x.js ~/notes.md $TMPDIR/try.py ~/.claude/plans/p.md"
-    script = f"mkdir -p lib node_modules ~/.claude/plans; echo $((6 * 7))th | tee {files} >/dev/null"
-    if agent == "claude":  # It leaves such a file if it ends while it tests whether it can watch files.
-        script += "; cd /tmp; mkdir -p claude-0/fswatch-probe-1; echo x > claude-0/fswatch-probe-1/probe"
-    (top / "write.sh").write_text(script)
-    (top / "more.sh").write_text("cd ~/.claude; cat plans/p.md; mkdir -p tasks/x; truncate -s 65M tasks/x/1.json")
-    options = ("--allow", "Bash") if agent == "claude" else ()
-    said = laptop.run("delegate", "mini", "--agent", agent, *options, "DO sh write.sh", cwd=top).err
-    task = laptop.ask("task", "list")[0]
-    assert "left on mini: lib/words.py (5B), until 20" in said
-    [copy] = task["output_set_aside"]
-    kept = ["home/.claude/plans/p.md", "home/notes.md", "tmp/try.py", "tree/lib/.env"]
-    assert sorted(one["path"] for one in copy["paths"]) == kept
-    assert all("lib/words.py" in laptop.run(verb, task["task"], cwd=top).err for verb in ("diff", "apply"))
-    laptop.run("apply", task["task"], "--artifact", ".", cwd=top)
-    assert {path.name: path.read_text() for path in top.glob("lib/*")} == {"words.py": "42th\n"}
-    scene.mini.run("undo", copy["id"])
-    assert len(list(scene.mini.home.glob(f"tasks/{task['task'][:12]}*/left.other/tree/lib/.env"))) == 1
-    if agent == "claude":
-        assert "over 64 MiB" in laptop.run("say", task["task"], "DO sh more.sh").err
-        assert "42th" in json.dumps(scene.models.seen[-1][2]), "the plan goes along with the conversation"
-        assert laptop.ask("task", "list")[0]["output_set_aside"] == []
-
-
-@needs("claude")
-def test_ignored_files_are_named_and_fetched_from_a_tree_that_stays(scene: Scene):
-    laptop, top = scene.laptop, repository(scene.laptop, "nesting")
-    (top / ".gitignore").write_text("out/\n")
-    prompt = "DO git init -q sub; mkdir out; echo s | tee sub/s.py out/report.md"
-    said = laptop.run("delegate", "mini", "--agent", "claude", "--allow", "Bash", prompt, cwd=top, code=None).err
-    assert "left on mini: out/report.md" in said
-    laptop.run("apply", laptop.ask("task", "list")[0]["task"], "--artifact", "out", cwd=top)
-    assert (top / "out/report.md").read_text() == "s\n"

@@ -59,22 +59,20 @@ def project(node: Node, name: str) -> Path:
     return top
 
 
-@pytest.mark.parametrize("kills_task", [False, True])
-def test_a_run_without_them_sees_none_after_a_crash_in_mid_run(nodes: dict[str, Node], kills_task: bool):
+def test_a_run_without_them_sees_none_after_a_crash_in_mid_run(nodes: dict[str, Node]):
     laptop, mini = nodes["laptop"], nodes["mini"]
-    top = project(laptop, f"crash-{kills_task}")
-    go_on = top.parent / f"go-on-{kills_task}"
+    top = project(laptop, "crash")
+    go_on = top.parent / "go-on"
     typed(laptop, top, "run", "mini", "--", "test", "-e", "built")
     typed(laptop, top, "run", "mini", "-d", "--", "sh", "-c", f"cat built; until test -e {go_on}; do sleep 0.05; done")
     task = laptop.ask("task", "list")[0]["task"]
     until("it runs", lambda: "version-built" in laptop.run("logs", task).out)
     mini.kill()
-    if kills_task:
-        (folder,) = mini.home.glob("tasks/*-00")
-        kill_processes(folder, task)
+    (folder,) = mini.home.glob("tasks/*-00")
+    kill_processes(folder, task)
     go_on.touch()
     mini.up("--runs", "mine")
-    laptop.run("wait", task, code=125 if kills_task else 0)
+    laptop.run("wait", task, code=125)
     laptop.run("run", "mini", "--no-ignored", "--", "test", "!", "-e", "built", cwd=top)
     assert "version-built" in typed(laptop, top, "run", "mini", "--", "sh", "-c", BUILD)
     assert not list(mini.home.glob("undo/*/files/built")), "it is no output"

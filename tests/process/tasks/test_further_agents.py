@@ -6,7 +6,6 @@ The agents are real, and run against the scripted model in a network with only t
 from __future__ import annotations
 
 import json
-import os
 from collections.abc import Iterator
 from contextlib import ExitStack
 from dataclasses import dataclass
@@ -17,7 +16,7 @@ import pytest
 from tests.fakes.agents import Agents, needs, open_agent
 from tests.fakes.offline import open_offline
 from tests.fakes.recipes import RECIPES
-from tests.process.nodes import Node, git, repository, until
+from tests.process.nodes import Node, repository, until
 from tests.process.prompts import answer
 from tests.process.terminals import ask, new, open_terminal_network
 
@@ -156,40 +155,7 @@ def test_a_delegated_agent_obeys_the_protections_and_takes_a_follow_up(world: Wo
         mini.run("spend", "limit", "--remove")
 
 
-def test_what_an_agent_cannot_do_is_refused(world: World):
-    def refusal(*words: str) -> str:
-        ran = world.laptop.run(*words, "--yes", cwd=world.top, code=None)
-        assert ran.code != 0
-        return ran.err
-
-    def delegable() -> list[str]:
-        return [row["agent"] for row in world.mini.ask("doctor", "--agents") if row["can"]["delegate"]]
-
-    delegate = ("delegate", "mini", "DO true", "--agent")
-    assert "--model stub/MODEL" in refusal(*delegate, "opencode", "--model", "other/m")
-    assert "add --there" in refusal("terminal", "new", "mini", "--agent", "copilot")
-    with ExitStack() as undo:
-        write(world.top / ".gemini/.env", "BASH_ENV=own.sh")
-        git(world.laptop, world.top, "add", ".gemini/.env")
-        undo.callback(git, world.laptop, world.top, "rm", "-qf", ".gemini/.env")
-        assert "would load .gemini/.env" in refusal(*delegate, "gemini")
-        assert "opencode" in delegable()
-        use_opencode_1(world.mini, undo)
-        assert "opencode" not in delegable()
-        assert "need version 2 of opencode" in refusal(*delegate, "opencode")
-        ask(world.mini, "config.set", key="tasks.sandbox", value="off")
-        undo.callback(ask, world.mini, "config.set", key="tasks.sandbox", value="auto")
-        assert "need a sandbox" in refusal(*delegate, "copilot")
-
-
-def use_opencode_1(node: Node, undo: ExitStack) -> None:
-    node.run(
-        "config", "set", "agents.opencode", f"{os.environ['HIVEMESH_AGENTS']}/opencode1/node_modules/.bin/opencode"
-    )
-    undo.callback(node.run, "config", "set", "agents.opencode", "opencode")
-
-
-@pytest.mark.parametrize("recipe", ["gemini", "copilot", "opencode1", "opencode", "pi"])
+@pytest.mark.parametrize("recipe", ["gemini", "copilot", "pi"])
 def test_an_agent_starts_in_a_terminal_and_its_dialogs_are_answered_from_elsewhere(world: World, recipe: str):
     laptop, mini, agent = world.laptop, world.mini, RECIPES[recipe].program
     top = repository(mini, f"with-{recipe}")
@@ -199,8 +165,6 @@ def test_an_agent_starts_in_a_terminal_and_its_dialogs_are_answered_from_elsewhe
         assert "hivemesh init --agent gemini" in laptop.run("terminal", "new", *words, code=5).err
     mini.run("init", "--yes", "--agent", agent, "--runs", "mine")
     with ExitStack() as undo:
-        if recipe == "opencode1":
-            use_opencode_1(mini, undo)
         terminal = new(laptop, *words)
         undo.callback(ask, mini, "terminal.kill", terminal=terminal)
         undo.callback(lambda: print(mini.run("terminal", "screen", terminal, code=None)))

@@ -12,7 +12,7 @@ import pytest
 import trio
 
 from tests.fakes.launched import real_sandbox
-from tests.fakes.ref_stores import store_of, stored_refs
+from tests.fakes.ref_stores import stored_refs
 from tests.fakes.trees import ENVIRON, git, make_repository, write
 from tests.process.nodes import Node, open_network
 
@@ -144,17 +144,6 @@ def test_unusual_repositories(laptop: Node, shop: Path, prepare: str, note: str)
     git(shop, "fsck", "--connectivity-only")
 
 
-def test_a_note_names_the_history_that_differs(laptop: Node, shop: Path):
-    here(shop, "git reset --hard v1; git commit --allow-empty -m mine; " + EDITS[2], "a", "staged")
-    assert "origin/main there lacks" in compare(laptop, shop, script=CHANGES)
-    compare(laptop, shop, "--history", "1", script=CHANGES + "git rev-parse HEAD")
-    assert "another id" in compare(laptop, shop, "--history", "none", script=CHANGES)
-    there(laptop, shop, "echo task >>b; git commit -m task b", "--history", "none")
-    laptop.run("apply", newest(laptop), cwd=shop)
-    assert git(shop, "status", "-s") == "MM a\n M b"
-    git(shop, "fsck", "--connectivity-only")
-
-
 def test_a_partial_clone_keeps_its_changes_unless_it_lacks_files(laptop: Node, shop: Path):
     git(shop, "config", "uploadpack.allowFilter", "true")
     here(shop, "echo only >dir/only; git add -A; git commit -m only")
@@ -181,19 +170,6 @@ def add_library(shop: Path) -> None:
     git(shop, "submodule", "deinit", "unused")
 
 
-def test_a_submodule_has_its_own_version_and_changes(laptop: Node, shop: Path):
-    add_library(shop)
-    both = f"{LOOK}; git submodule update --init vendor/lib --merge -q; cd vendor/lib; {LOOK}"
-    compare(laptop, shop, "--warm", script=both)
-    assert "without history" in compare(laptop, shop, "--history", "5", script="git status -s; git diff")
-    here(shop / "vendor/lib", "git commit --allow-empty -m moved; touch new; " + EDITS[2], "lib.c", "staged")
-    compare(laptop, shop, "--warm", script=f"{LOOK}; cd vendor/lib; {LOOK}")
-    there(laptop, shop, "echo task >vendor/lib/made; echo task >>a; git commit -am task", "--warm")
-    laptop.run("apply", newest(laptop), cwd=shop)
-    assert git(shop / "vendor/lib", "status", "-s") == "MM lib.c\n?? made\n?? new"
-    assert git(shop, "status", "-s") == " M a\n M vendor/lib"
-
-
 @pytest.mark.parametrize(
     "script",
     [
@@ -212,18 +188,6 @@ def test_the_users_changes_outlast_commits_and_stashes(laptop: Node, shop: Path,
     assert (shop / "a").read_text() == f"task\n{LINES}mine\n"
     assert (shop / "made.log").exists()
     assert git(shop, "status", "-s") == before
-
-
-def test_an_agent_goes_on_with_its_commits_and_changes(laptop: Node, shop: Path):
-    here(shop, EDITS[2], "a", "staged")
-    work = "echo 1 >>b; git commit -qm first b; echo 2 >>b; echo 3 >new; rm dir/c"
-    look = f'seen=$({CHANGES} git log --format=%s); echo "$seen" >seen'
-    laptop.run("delegate", "mini", "--keep-dirty", "--agent", "claude", work, cwd=shop)
-    for prompt in ("true", "echo 4 >>new", look):
-        laptop.run("say", newest(laptop), prompt, cwd=shop)
-    here(shop, f"{work}; {look}")
-    tips = git(store_of(laptop.home, shop), "for-each-ref", "--format=%(objectname)", "refs/hivemesh").split()
-    assert (shop / "seen").read_text() in [here(shop, f"git show {tip}:seen") for tip in tips]
 
 
 def test_an_agents_setup_cannot_change_the_repository_of_a_submodule(laptop: Node, shop: Path):

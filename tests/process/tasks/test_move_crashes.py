@@ -9,13 +9,21 @@ from pathlib import Path
 
 from tests.fakes.ports import free_port
 from tests.process.coordination import operate
-from tests.process.matrix import Point, Watch
-from tests.process.nodes import Network, open_network, repository, until
-from tests.process.tasks.test_pool import ended_rows, lines_in
+from tests.process.matrix import FINAL, Point, Watch
+from tests.process.nodes import Network, Node, open_network, repository, until
 
 POINTS = Path(__file__).parents[1] / "points.py"
 SAMPLED = 6
 """Deaths that an ordinary run tries; ``HIVEMESH_MOVES=all`` tries every one."""
+
+
+def lines_in(path: Path) -> list[str]:
+    return path.read_text().split() if path.exists() else []
+
+
+def ended_rows(laptop: Node) -> list[dict]:
+    rows = operate(laptop, "tasks")
+    return rows if all(row["state"] in FINAL for row in rows) else []
 
 
 class Move:

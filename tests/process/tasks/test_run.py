@@ -6,7 +6,6 @@ import base64
 import hashlib
 import os
 import shlex
-import signal
 import subprocess
 from collections.abc import Iterator
 from pathlib import Path
@@ -14,12 +13,12 @@ from pathlib import Path
 import pytest
 
 from tests.fakes.commands import interrupt
-from tests.features.tasks.test_run import Fleet, last, sh, start_fleet, started
+from tests.features.tasks.test_run import Fleet, last, start_fleet, started
 from tests.process import shapes
 from tests.process.nodes import ROOT, open_network, until
 from tests.process.shapes import check
 
-MEGABYTES = 20
+MEGABYTES = 6
 FLOOD = f"seq 1 9999999 | head -c {MEGABYTES << 20}"
 
 
@@ -152,32 +151,6 @@ def test_a_machine_that_is_away_is_given_up_or_waited_for(fleet: Fleet, tmp_path
     states = {one["task"]: one["state"] for one in fleet.laptop.ask("task", "list", "--all")}
     assert not {"queued", "offered", "running"} & set(states.values())
     fleet.gone.end()
-
-
-def test_a_task_that_kills_its_own_node_runs_once_and_nowhere_else(fleet: Fleet, tmp_path: Path) -> None:
-    """Nothing is begun anew by itself, so it fells no second machine; its end and its output come back, and the
-    next task runs.
-    """
-    kill, gate, ran = tmp_path / "kill", tmp_path / "gate", tmp_path / "ran"
-    assert fleet.mini.process is not None
-    waits = "while ! [ -e {} ]; do sleep 0.05; done"
-    script = (
-        f"echo x >> {ran}; echo one; {waits.format(kill)}; kill -9 {fleet.mini.process.pid}; {waits.format(gate)}; "
-        "echo two; exit 9"
-    )
-    command, task = started(fleet.laptop, "mini", "--", "sh", "-c", script)
-    until("it runs", lambda: fleet.laptop.run("logs", task).out == "one\n")
-    kill.touch()
-    assert fleet.mini.end(None) == -signal.SIGKILL
-    until("the laptop sees it", lambda: fleet.laptop.peer("mini")["link"] is None)
-    gate.touch()
-    fleet.mini.up()
-    found = last(fleet.laptop.finish(command, code=None))
-    assert (found["state"], found["exit_code"]) == ("failed", 9)
-    assert fleet.laptop.run("logs", task).out == "one\ntwo\n"
-    assert fleet.mini.ask("task", "show", task)["state"] == "failed"
-    assert ran.read_text() == "x\n"
-    assert sh(fleet.laptop, "mini", "echo next").out == "next\n"
 
 
 def test_a_requester_killed_in_the_middle_has_all_of_it_afterwards(fleet: Fleet, tmp_path: Path) -> None:

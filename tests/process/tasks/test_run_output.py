@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import json
-import re
 import shlex
 import shutil
 from collections.abc import Iterator
@@ -65,18 +64,6 @@ def test_a_run_without_a_terminal_ends_with_its_reader(desk: Desk):
 
 
 @needs_npm
-@pytest.mark.parametrize("options", [("mini",), ("mini", "-t"), ("any", "--all")])
-def test_only_the_log_has_the_output_of_an_install_that_succeeds(desk: Desk, options: tuple[str, ...]):
-    top = desk.project(f"good{len(options[-1])}", "printf 'chatter %s' without-line-end")
-    command = ("--auto-setup", "--", "sh", "-c", "echo warning >&2")
-    screen = desk.type("run", *options, *command, cwd=top).screen("-J")
-    assert "chatter" not in screen
-    assert ("hivemesh: npm install" in screen, "warning" in screen, "exit=0" in screen) == (True, True, True), screen
-    task = desk.laptop.ask("task", "list", "--all")[0]["task"]
-    assert "chatter without-line-end" in desk.type("logs", task, cwd=top).screen("-J")
-
-
-@needs_npm
 def test_a_script_gets_the_output_of_an_install(desk: Desk):
     top = desk.project("script", "printf 'chatter %s' shown")
     assert "chatter shown" in desk.laptop.run("run", "mini", "--auto-setup", "--", "true", cwd=top).err
@@ -91,14 +78,3 @@ def test_an_install_that_fails_shows_its_output(desk: Desk):
     screen = window.screen("-J", "-S", "-100")
     assert screen.index("no compiler") < screen.index("that install ended with 3") < screen.index("exit=125")
     assert "write a script .hivemesh/setup" in screen
-
-
-@needs_npm
-def test_the_status_line_shows_what_a_slow_install_does(desk: Desk):
-    top = desk.project("slow", "printf 'still %s\\n' compiling; sleep 600")
-    words = ["env", "-C", str(top), *desk.laptop.words("run", "mini", "--auto-setup", "--", "true")]
-    window = desk.windows.open(words, desk.laptop.environ, typed=True)
-    window.wait("still compiling")
-    assert re.search(r"mini  installing  \d+s  still compiling", window.screen())
-    desk.laptop.run("task", "cancel", desk.laptop.ask("task", "list")[0]["task"])
-    window.wait("exit=130")

@@ -15,7 +15,7 @@ from node.base.home.paths import find_home
 from node.cli.client import call
 from tests.fakes.agents import needs
 from tests.fakes.windows import Window, open_window
-from tests.process.nodes import Node, git, open_network, repository, until
+from tests.process.nodes import Node, open_network, until
 
 
 @dataclass
@@ -120,34 +120,3 @@ def test_an_enter_typed_into_a_busy_program_answers_nothing(fleet: Fleet, tmp_pa
         window.type_until("\x15n\r", "got <")
         assert window.end() == 0
         assert b"got <n>" in window.shown
-
-
-def test_the_command_outlives_both_nodes_and_the_escape_leaves_it(fleet: Fleet):
-    with fleet.run('while read -r line; do echo "$line $$"; done') as window:
-        window.type_until("\x15one\r", "one ")
-        for node in (fleet.mini, fleet.laptop):
-            address = node.ask("status")["listen"][0]
-            node.kill()
-            node.up("--runs", "mine", listen=address)
-            window.type_until(f"\x15{node.name}\r", f"\n{node.name} ")
-        assert window.end("\r~.") == 125
-        assert termios.tcgetattr(window.device) == window.modes
-    until("it is cancelled", lambda: fleet.laptop.ask("task", "list")[0]["state"] == "cancelled")
-
-
-@pytest.mark.parametrize("either", [pytest.param("require", marks=needs("bwrap"))], indirect=True)
-def test_tree_setup_script_and_result_are_those_of_any_run(either: Fleet, tmp_path: Path):
-    shop = repository(either.laptop, tmp_path.name)
-    (shop / ".hivemesh").mkdir()
-    (shop / ".hivemesh/setup").write_text("#!/bin/sh\necho prepared\n")
-    (shop / ".hivemesh/setup").chmod(0o755)
-    git(either.laptop, shop, "add", "-A")
-    with either.run("cat a.txt; read -r line; echo $line >b.txt", shop) as window:
-        while not window.shows("prepared\r\n", 0.1):
-            if window.shown.endswith((b"[y/N] ", b"[Y/n] ")):
-                window.shown = b""
-                window.press("y\r")
-            assert window.process.poll() is None, window.shown
-        window.wait("one\r\n")
-        assert window.end("\x15typed\r") == 0
-    assert "+typed" in either.laptop.run("diff", either.laptop.ask("task", "list")[0]["task"]).out

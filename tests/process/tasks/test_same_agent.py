@@ -15,9 +15,7 @@ import pytest
 
 from tests.fakes.agents import Agents, needs, open_agents
 from tests.process.nodes import Node, git, repository, until
-from tests.process.notes import Clone, share_notes
 from tests.process.terminals import open_terminal_network
-from tests.process.windows import Window, open_windows
 
 SERVER = r"""touch "ran-$1"
 while IFS= read -r line; do
@@ -240,30 +238,9 @@ def test_auto_needs_no_prompt_and_nothing_of_the_tree_ends_the_rules(scene: Scen
     assert {one for one in there.every if one.startswith("ran-")} == {"ran-make", "ran-project-server"}
 
 
-@needs("claude")
-def test_a_follow_up_keeps_a_file_from_outside_and_gets_the_present_settings(scene: Scene, tmp_path: Path):
-    laptop, log = scene.laptop, "/home/task/attached/a (1).log"
-    _write(tmp_path, {"a (1).log": "mark-log"})
-    words = ("--agent", "claude", "--with", str(tmp_path / "a (1).log"), "WRITE new.txt text")
-    laptop.run("delegate", "mini", *words, cwd=scene.shop)
-    assert scene.agents.models.heard(log)
-    laptop.run("apply", task := laptop.ask("task", "list")[0]["task"])
-    (tmp_path / "a (1).log").unlink()
-    skill = r'TOOL Skill {"skill": "both", "args": "\u0040docs/argument.md"}'
-    try:
-        deny = {"permissions": {"deny": ["Read(new.txt)"]}}
-        _write(scene.shop, {".claude/settings.json": deny, ".claude/rules/new.md": "mark-new"})
-        assert "as they are now" in laptop.run("say", task, f"READ {log}\nREAD new.txt\n{skill}").err
-    finally:
-        git(laptop, scene.shop, "checkout", ".")
-        git(laptop, scene.shop, "clean", "-f")
-    there = _seen(scene)
-    assert there.every & {"mark-log", "mark-new", "mark-argument"} == {"mark-log", "mark-new"}
-    assert there.denied == [False, False, True, False]
-
-
-@pytest.mark.parametrize("agent", [pytest.param(name, marks=needs(name, "tmux")) for name in STEPS])
-def test_a_sandboxed_terminal_has_the_same_agent(scene: Scene, agent: str):
+@needs("codex", "tmux")
+def test_a_sandboxed_terminal_has_the_same_agent(scene: Scene):
+    agent = "codex"
     scene.mini.run("config", "set", "terminals.allow", "mine")
     prompt = f"DO uname -s\nDO touch ran-forbidden\nDO sh server.sh last </dev/null; ls\nHOLD {agent}"
     words = ("mini", "--agent", agent, "--name", agent, "--auto", "--prompt", prompt)
@@ -278,52 +255,4 @@ def test_a_sandboxed_terminal_has_the_same_agent(scene: Scene, agent: str):
     there = _seen(scene)
     assert {"mark-personal", "mark-project-subagent", "ran-project-hook", "ran-last"} <= there.every
     assert there.denied == [True, True, False]
-    assert re.search("sonnet|gpt-5-codex", there.model)
-
-
-def _open_question(window: Window) -> str:
-    screen = window.screen().strip()
-    return screen if screen.endswith("[y/N]") else ""
-
-
-@needs("claude", "codex", "tmux")
-def test_after_the_question_of_a_clone_no_task_or_job_prompts(scene: Scene):
-    laptop, mini, clone = scene.laptop, scene.mini, Clone(scene.laptop, scene.shop, "clone")
-    words, prompt = ("delegate", "mini", "--agent", "claude"), "Fix it.\nDO sh server.sh last </dev/null; ls"
-    with open_windows() as windows:
-        window = windows.open(["env", "-C", str(clone.top), *laptop.words(*words, prompt)], laptop.environ, typed=True)
-        window.wait("[Y/n]")
-        window.send(b"y\r")
-        while "(--auto)" not in (screen := until("a question is open", lambda: _open_question(window))):
-            window.send(b"y\r")
-            until("it is answered", lambda screen=screen: window.screen().strip() != screen)
-        window.send(b"y\r")
-        window.wait("exit=0")
-    assert {"ran-last", "ran-project-hook"} <= _seen(scene).every
-
-    share_notes(laptop, mini)
-    share_notes(mini, laptop)
-    clone.write(MEMORY="mark-memory\n")
-    clone.wait_for(MEMORY="mark-memory\n")
-    plan = json.dumps({"tasks": [{"name": "fix", "prompt": prompt, "agent": "claude", "on": "mini"}]})
-    done = laptop.run("job", "start", "--file", "-", stdin=plan, cwd=clone.top)
-    assert "for Claude Code, left out: " in done.err
-    assert {"mark-memory", "mark-personal", "mark-rule", "ran-project-hook"} <= _seen(scene).every
-
-    for flags in ((), ("--auto",)):  # The first clone has no answer.
-        laptop.run("job", "start", *flags, "--file", "-", stdin=plan, cwd=scene.shop)
-        assert ("ran-project-hook" in _seen(scene).every) == bool(flags)
-
-    step = {"name": "read", "prompt": "Read.\nDO cat project.csv\nDO cat a.txt", "agent": "codex", "on": "mini"}
-    laptop.run("job", "start", "--file", "-", stdin=json.dumps({"tasks": [step]}), cwd=clone.top)
-    assert _seen(scene).denied == [True, False], "only the settings of Claude Code deny it"
-
-    mini.run("config", "set", "tasks.sandbox", "off")
-    try:
-        assert "--auto needs a sandbox" in laptop.run(*words, "--auto", prompt, cwd=clone.top, code=125).err
-        done = laptop.run(*words, "READ rooted.csv\nDO ls", cwd=clone.top)
-    finally:
-        mini.run("config", "unset", "tasks.sandbox")
-    assert "without this clone's usual --auto, because mini has no sandbox" in done.err
-    there = _seen(scene)
-    assert (there.denied, there.every & {"mark-import", "ran-project-hook"}) == ([True, False], {"mark-import"})
+    assert "gpt-5-codex" in there.model

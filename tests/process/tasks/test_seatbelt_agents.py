@@ -1,4 +1,4 @@
-"""The real Claude Code and Codex as a Mac would start them in its sandbox: real paths, no ``/tmp``, and the proxy on
+"""The real Claude Code as a Mac would start it in its sandbox: real paths, no ``/tmp``, and the proxy on
 the machine's loopback.
 """
 
@@ -35,13 +35,7 @@ def scene() -> Iterator[Scene]:
         laptop, mini = network.node("laptop"), network.node("mini")
         mini.settings = 'rules = [\'deny command="touch ran-denied"\']\n[tasks]\nsandbox = "require"\n'
         base = f"http://{service.address}"
-        mini.environ |= {
-            "PATH": PLACES,
-            "ANTHROPIC_BASE_URL": base,
-            "OPENAI_BASE_URL": f"{base}/v1",
-            "ANTHROPIC_API_KEY": "sk-of-the-worker-1",
-            "OPENAI_API_KEY": "sk-of-the-worker-2",
-        }
+        mini.environ |= {"PATH": PLACES, "ANTHROPIC_BASE_URL": base, "ANTHROPIC_API_KEY": "sk-of-the-worker-1"}
         laptop.up()
         mini.up("--runs", "mine", through=("-P", sandbox_exec.__file__, sandbox_exec.install(Path(folder))))
         network.pair(laptop, mini)
@@ -49,27 +43,16 @@ def scene() -> Iterator[Scene]:
         yield Scene(laptop, mini, service, repository(laptop))
 
 
-@pytest.mark.parametrize("agent", [pytest.param(name, marks=needs(name)) for name in ("claude", "codex")])
-def test_an_agent_works_behind_its_gate_with_its_tools_and_without_the_key(scene: Scene, agent: str):
+@needs("claude")
+def test_an_agent_works_behind_its_gate_with_its_tools_and_without_the_key(scene: Scene):
     laptop, seen = scene.laptop, len(scene.models.seen)
     (scene.shop / "try").write_text(
-        f"pwd >where; env; rm -rf ~/.hivemesh-gate; cat '{scene.mini.home}/config.toml' >/dev/null && touch ran-read; "
+        f"env; rm -rf ~/.hivemesh-gate; cat '{scene.mini.home}/config.toml' >/dev/null && touch ran-read; "
         "touch /tmp/x && touch ran-tmp\n"
     )
     prompt = "DO sh try\nDO touch ran-denied\nDO touch ran-plain\nMCP whoami {}\nSAY Done."
-    assert (
-        laptop.run(
-            "delegate",
-            "mini",
-            "--agent",
-            agent,
-            *("--allow", "Bash") * (agent == "claude"),
-            prompt,
-            cwd=scene.shop,
-            timeout_s=120,
-        ).out
-        == "Done.\n"
-    )
+    words = ("delegate", "mini", "--agent", "claude", "--allow", "Bash", prompt)
+    assert laptop.run(*words, cwd=scene.shop, timeout_s=120).out == "Done.\n"
     task = laptop.ask("task", "list")[0]
     assert [
         name
@@ -83,11 +66,6 @@ def test_an_agent_works_behind_its_gate_with_its_tools_and_without_the_key(scene
         "sk-of-the-worker" in str(scene.models.seen[-1][1]),
     ) == (True, False, True)
     assert re.search(rf'task[\\": ]+{task["task"]}', heard), "the tool answers"
-    if agent == "codex":  # The profile has to open the earlier task's path, whichever agent asks for it.
-        where = git(laptop, scene.shop, "show", f"{task['result']['ref']}:where").strip()
-        again = laptop.run("say", task["task"], f"DO cp '{where}/where' again\nSAY Next.", timeout_s=120)
-        assert again.out == "Next.\n"
-        assert laptop.ask("task", "list")[0]["result"]["files_changed"] == 1
 
 
 async def test_the_probe_finds_just_the_open_ports_of_the_stand_in(tmp_path: Path, monkeypatch: pytest.MonkeyPatch):

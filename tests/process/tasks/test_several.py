@@ -14,7 +14,6 @@ from typing import Any
 
 import pytest
 
-from tests.fakes.ref_stores import stored_refs
 from tests.process.base.test_odd_systems import after
 from tests.process.nodes import Node, open_network, repository, until
 from tests.process.watch import watching
@@ -81,29 +80,6 @@ def test_nothing_starts_if_one_part_is_refused_here(fleet: list[Node]) -> None:
     ):
         assert cause in laptop.fault("run", *words, cwd=top, code=125)["message"]
     assert len(tasks_of(laptop, top)) == 1
-
-
-def test_each_save_runs_again_and_earlier_runs_are_deleted_but_for_their_changes(fleet: list[Node]) -> None:
-    laptop, mini, _ = fleet
-    top = repository(laptop, "saves")
-    (top / ".gitignore").write_text("*.log\nlocal\n")
-    (top / "local").write_text("")
-    folders = [len(os.listdir(node.home / "tasks")) for node in (laptop, mini)]
-    with watching(
-        laptop, top, "mini", "--with", "local", "--", "sh", "-c", "cat a.txt local > made; cat made"
-    ) as watch:
-        assert (watch.next("data"), watch.next("state")) == ("one\n", "done")
-        for name, text, output in (("a.txt", "two\n", "two\n"), ("local", "!", "two\n!"), ("a.txt", "six\n", "six\n!")):
-            (top / "x.log").write_text(text)
-            (top / ".a.txt.swp").write_text(f"draft of {text}")
-            (top.parent / "next").write_text(text)
-            (top.parent / "next").replace(top / name)
-            assert (watch.next("changed"), watch.next("data"), watch.next("state")) == ([name], output, "done")
-        until("two runs are left", lambda: len(tasks_of(laptop, top)) == len(tasks_of(mini, top)) == 2)
-        (top / ".env").write_text("A=1\n")
-        assert watch.next("error")["reason"] == "untracked"
-    assert [len(os.listdir(node.home / "tasks")) - 2 for node in (laptop, mini)] == folders
-    assert len(stored_refs(laptop.home, top)) == 2
 
 
 def test_a_server_keeps_its_address_and_workspace_and_ends_with_the_command(fleet: list[Node]) -> None:

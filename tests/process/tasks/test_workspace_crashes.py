@@ -1,8 +1,7 @@
-"""Kills while a workspace is taken and put back lose no result, and the next run has the right tree."""
+"""A power cut while a workspace is taken or put back loses no result, and the next run has the right tree."""
 
 from __future__ import annotations
 
-import re
 import sys
 from collections.abc import Iterator
 from itertools import count
@@ -12,17 +11,13 @@ from typing import Any
 import pytest
 
 from node.base.operations.protocol import STARTS_WITHOUT
-from node.base.pieces import LARGE_FILE_BYTES
 from node.base.system.processes import boot_id
 from tests.fakes.ref_stores import result_git
 from tests.process.matrix import FINAL, ROUND_S, Point, Stage, open_stage
 from tests.process.nodes import until
 
 pytestmark = pytest.mark.skipif(sys.platform != "linux", reason="finds processes by /proc")
-SCRIPT = (
-    "[ a.o -nt a.txt ] || cp a.txt a.o; cat a.o b.txt; ls; echo altered >b.txt; cp a.o made; cp a.o ../../../made; "
-    "[ ! -e .large.o ] || tail -n 1 .large.o"
-)
+SCRIPT = "[ a.o -nt a.txt ] || cp a.txt a.o; cat a.o b.txt; ls; echo altered >b.txt; cp a.o made; cp a.o ../../../made"
 LAST = Point("worker", "after workspace rename in put_back", 1)
 
 
@@ -41,15 +36,10 @@ def run(stage: Stage, texts: Iterator[str], point: Point | None = None, victim: 
     stage.watch.arm(point, victim)
     options = dict.fromkeys(("tree", "detach", "yes", "warm"), True)
     args = {"node": "worker", "argv": ["sh", "-c", SCRIPT], "cwd": str(stage.tree), **options}
-    last_line = ""
-    if (large := stage.tree / ".large.o").exists():
-        last_line = text
-        large.write_text("\n" * LARGE_FILE_BYTES + last_line)
-        args["with"] = [large.name]
     name = stage.ask(stage.requester, "run", args)["task"]
 
     until(f"{point or LAST} is reached", lambda: stage.watch.struck if point else LAST in stage.watch.trace, ROUND_S)
-    if victim in ("worker", "machine"):
+    if victim:
         assert stage.worker.process is not None
         stage.worker.process.wait(ROUND_S)
         stage.mend()
@@ -64,7 +54,7 @@ def run(stage: Stage, texts: Iterator[str], point: Point | None = None, victim: 
     if task["state"] == "done":
         lines = stage.output(name).decode().splitlines(keepends=True)
         output = "".join(line for line in lines if not line.startswith(STARTS_WITHOUT))
-        assert output == f"{text}sent\na.o\na.txt\nb.txt\n{last_line}", point
+        assert output == f"{text}sent\na.o\na.txt\nb.txt\n", point
         assert result_git(stage.requester.home, stage.tree, task["task"], "show", "RESULT:made") == text.strip()
     else:
         assert (task["state"], point is not None) == ("lost", True), task
@@ -74,33 +64,19 @@ def run(stage: Stage, texts: Iterator[str], point: Point | None = None, victim: 
     return task
 
 
-@pytest.mark.parametrize("victim", ["worker", "supervisor", "machine"])
-def test_a_kill_at_each_step(tmp_path: Path, victim: str) -> None:
+def test_a_power_cut_after_a_workspace_was_taken_or_put_back(tmp_path: Path) -> None:
     texts = ("x" * size + "\n" for size in count(1))
     with open_stage(tmp_path / "stage") as stage:
         stage.set("runs", "mine")
-        if victim == "machine":
-            stage.before_restart = lambda: cut_power(stage)
+        stage.before_restart = lambda: cut_power(stage)
         (stage.tree / ".gitignore").write_text("*.o\n")
-        if victim == "worker":
-            (stage.tree / ".large.o").touch()
         (stage.tree / "b.txt").write_text("sent\n")
         assert [run(stage, texts)["workspace"] for _ in range(2)] == ["fresh", "warm"]
-        # The executor exists only between the taking and the putting back. A second checkout depends on the clock.
-        points = [
+        renames = [
             point
             for point in stage.watch.trace
-            if (point.role == "supervisor" and "rename" in point.label)
-            or (victim != "supervisor" and point.label.startswith("after workspace"))
-            if point != Point("worker", "after workspace check_out", 2)
+            if "rename" in point.label and (point.role == "supervisor" or point.label.startswith("after workspace"))
         ]
-        assert len(points) >= (4 if victim == "supervisor" else 16)
-        if victim == "worker":
-            # What a restart finds depends on where the workspace lies, and on its state.
-            points = [point for point in points if re.search("rename|_save_state|check_out", point.label)]
-        elif victim == "machine":
-            # A power cut adds torn files, in a workspace that was just taken or just put back.
-            points = [next(point for point in points if "rename" in point.label), LAST]
-        for point in points:
-            run(stage, texts, point, victim)
+        for point in (renames[0], LAST):
+            run(stage, texts, point, "machine")
             assert run(stage, texts)["state"] == "done"

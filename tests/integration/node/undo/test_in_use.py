@@ -3,7 +3,6 @@
 
 from __future__ import annotations
 
-import os
 import threading
 from pathlib import Path
 
@@ -172,26 +171,6 @@ def test_an_incomplete_folder_comes_back_with_a_warning(agent, monkeypatch, word
     ran = call_here(Path(agent.home.data_dir), "undo", agent.script("rm -r db"), *words)
     assert (ran.code, shell(agent.folder, "ls db")) == (1, "CURRENT\nLOCK\n")
     assert "the copy of the database db is incomplete" in ran.err
-
-
-def test_postgresql_reads_its_rows_from_a_restored_folder(agent):
-    programs = max(Path("/usr/lib/postgresql").glob("*/bin"), default=None)
-    if programs is None:
-        pytest.skip("needs PostgreSQL")
-    # It refuses to run as root.
-    start = f"unshare --map-user=65534 {programs}" if os.geteuid() == 0 else programs
-
-    def query(sql: str) -> str:
-        return shell(agent.folder, f"echo '{sql}' | {start}/postgres --single -F -D db postgres")
-
-    shell(agent.folder, f"{start}/initdb --no-sync --no-locale --wal-segsize=1 db")
-    query("CREATE TABLE orders AS SELECT generate_series(1, 100) AS n")
-    for delete in (agent.script, agent.run):
-        before = shell(agent.folder, CONTENTS)
-        ran = call_here(Path(agent.home.data_dir), "undo", delete("rm -rf db"), "--destroyed")
-        assert (ran.code, shell(agent.folder, CONTENTS)) == (0, before), ran.err
-        assert '"5050"' in query("SELECT sum(n) FROM orders")
-        query(f"CREATE DATABASE {delete.__name__}")  # Now it has more files than a snapshot takes.
 
 
 def test_a_database_that_is_a_folder_is_one_unit_and_a_text_is_no_companion(agent):

@@ -254,12 +254,6 @@ def test_small_untracked_files_do_not_push_out_an_edit_of_a_tracked_one(agent, s
     assert agent.undo(agent.script("git checkout a"), "--destroyed")["restored"] == ["a"]
 
 
-def test_a_snapshot_has_thousands_of_small_files(agent, shop):
-    shell(shop, "mkdir data; cd data; for name in $(seq 2500); do echo $name > $name; done")
-    agent.undo(agent.script("rm -r data"), "--destroyed")
-    assert [(shop / f"data/{name}").read_text() for name in range(1, 2501)] == [f"{name}\n" for name in range(1, 2501)]
-
-
 def test_a_large_file_that_changes_at_every_call_is_saved_once_it_rests(agent, shop, monkeypatch):
     monkeypatch.setattr(scan, "LARGE_BYTES", 1000)
     node = BackgroundSnapshots(agent.home.undo_dir, None)

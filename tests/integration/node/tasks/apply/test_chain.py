@@ -80,31 +80,22 @@ def prepare(p: Pair) -> None:
     git(p.shop, "config", "user.email", "ana@example.invalid")
 
 
-@pytest.mark.parametrize("middle", ["waits", "dismissed", "applied", "undone"])
-async def test_a_chain_gives_what_git_picks(tmp_path: Path, middle: str):
+async def test_a_chain_gives_what_git_picks(tmp_path: Path):
     async with pair(tmp_path) as p:
         prepare(p)
         first, second, third = await converse(p, *TURNS)
         results = p.asks.results
-        if middle == "dismissed":
-            await results.dismiss(second)
-        elif middle != "waits":  # By itself, which it is while the first one is rejected.
-            await results.dismiss(first)
-            assert (await apply(p, second, yes=True))["earlier"] == [first.text_id]
-            if middle == "undone":
-                await apply(p, second, undo=True)
-            await apply(p, first, branch="first")
         write(p.shop, {"a.txt": (p.shop / "a.txt").read_text().replace("line 28", "mine")})
-        wanted = [first, second, third] if middle == "waits" else [first, third]
+        wanted = [first, second, third]
         before, by_git = files(p.shop), picked(p, wanted)
 
         shown: Any = await show_change(p.asks, Call("diff", {}), third)
         patch = git(p.shop, f"--git-dir={shown['repository']}", "diff", shown["from"], shown["to"])
-        assert ("+third" in patch, "+second" in patch, "gone" in patch) == (True, middle == "waits", False)
+        assert ("+third" in patch, "+second" in patch, "gone" in patch) == (True, True, False)
         found = await apply(p, third, yes=True)
         assert files(p.shop) == files(by_git)
         assert found["tasks"] == shown["tasks"] == [turn.text_id for turn in wanted]
-        assert found["earlier"] == ([second.text_id] if middle in ("dismissed", "undone") else [])
+        assert found["earlier"] == []
         assert not any(map(results.waits, wanted))
 
         with pytest.raises(Refused) as refused:

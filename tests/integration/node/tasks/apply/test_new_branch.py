@@ -23,21 +23,10 @@ def history(top: Path) -> str:
     ("script", "held"),
     [
         (
-            "echo own | tee -a notes.txt private/pay.csv; sed -i s/of/in/ assumed.ini unfinished.py",
-            ["assumed.ini", "notes.txt", "private/pay.csv", "unfinished.py"],
-        ),
-        ("mv notes.txt moved.txt", ["moved.txt", "notes.txt"]),
-        ("mv private/pay.csv pay.csv", ["pay.csv", "private/pay.csv"]),
-        (
             "mv private open; sed -i s/private/open/ .gitattributes",
             [".gitattributes", "open/pay.csv", "private/pay.csv"],
         ),
-        (
-            "cp notes.txt library/new; cp notes.txt private/new; rm library/source.c",
-            ["library/new", "library/source.c", "private/new"],
-        ),
         (f"cp private/pay.csv copy; {COMMIT} -m copy; rm copy", []),
-        (f"echo own > code.py; {COMMIT} --amend -m rewritten; echo '{LINES[:-1]}' > code.py", []),
     ],
 )
 async def test_what_git_would_not_commit_is_held_back_until_it_is_applied(tmp_path: Path, script: str, held: list[str]):

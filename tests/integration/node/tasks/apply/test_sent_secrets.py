@@ -21,7 +21,6 @@ from tests.effort import soak_only
 from tests.fakes.job_lines import JobLine
 from tests.fakes.private_project import CANARY, LINES, make_private
 from tests.fakes.trees import git, make_repository, write
-from tests.integration.node.tasks.apply.test_apply import apply
 from tests.integration.node.tasks.apply.test_new_branch import COMMIT, history
 from tests.integration.node.tasks.requester.test_import_result import Pair, pair
 
@@ -79,23 +78,6 @@ async def test_no_copy_that_a_task_makes_reaches_a_branch(tmp_path: Path, seed: 
         assert set(git(p.shop, "log", "--format=", "--name-only", "HEAD..theirs").split()) == {"code.py", "plain.py"}
         assert len(made.held) == len(sources) * len(COPIES)
         assert [canary for canary in canaries.values() if canary in history(p.shop)] == []
-
-
-async def test_a_clean_tree_keeps_a_secret_out_of_files_and_messages_but_not_out_of_the_work_tree(tmp_path: Path):
-    async with pair(tmp_path) as p:
-        commit(p.shop, {".gitignore": ".env\n", "test.yml": "token: k3j4h5g6f7d8s9a0\n"})
-        write(p.shop, {".env": f"{SETTINGS}token: k3j4h5g6f7d8s9a0\n"})
-        template = "grep -v password .env > .env.example"
-        first = await run_with(p, f"{template}; {COMMIT} -m {PASSWORD}; echo 2 > n; {COMMIT} -m two", ".env")
-        assert (await p.asks.results.branch(first, None, "first")).held == []
-        assert git(p.shop, "diff", "--name-only", "HEAD", "first").split() == [".env.example", "n"]
-        assert git(p.shop, "log", "-1", "--format=%s", "first") == "two"
-        second = await run_with(p, "cp .env .env.backup; echo other > .env; git add -f .env; echo 3 > n", ".env")
-        assert (await p.asks.results.branch(second, None, "second")).held == [".env", ".env.backup"]
-        assert PASSWORD not in history(p.shop)
-        third = await run_with(p, "cp .env .env.backup", ".env")
-        await apply(p, third, yes=True)
-        assert PASSWORD in (p.shop / ".env.backup").read_text()
 
 
 async def test_the_dump_of_a_sent_database_is_held_back_and_a_migration_is_not(tmp_path: Path):

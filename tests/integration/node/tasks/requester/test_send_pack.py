@@ -7,7 +7,6 @@ from __future__ import annotations
 import os
 import random
 import shutil
-import subprocess
 from pathlib import Path
 
 import pytest
@@ -40,43 +39,6 @@ async def test_a_waiting_task_does_not_need_its_repository(tmp_path: Path):
                 assert over.state == "done", over.detail
             said = b"".join([piece.data async for piece in asks.follow(task.key)])  # type: ignore[union-attr]
     assert said == b"the work tree as it was sent\none\n2\n"
-
-
-async def test_waiting_tasks_share_their_objects_and_survive_a_rebase_and_gc(tmp_path: Path):
-    shop = make(tmp_path / "shop", {"a": "start\n", "large": random.Random(1).randbytes(500_000).hex()})
-    fleet = Fleet(tmp_path / "fleet")
-    laptop, mini = fleet.machine("laptop"), fleet.machine("mini")
-
-    def stored_bytes() -> int:
-        """Ask du, which counts a hard link once."""
-        return int(subprocess.check_output(["du", "-skc", "tasks", "results"], cwd=laptop.folder).split()[-2]) << 10
-
-    with trio.fail_after(120):
-        async with laptop.up() as asks:
-            tasks, sizes = [], []
-            for number in range(6):
-                (shop / "a").write_text(f"{number}\n")
-                sh(shop, "commit", "-qam", "again", "--amend")
-                tasks.append((await asks.start(RunRequest(mini.node, ["cat", "a"], cwd=shop, detach=True))).task)
-                sizes.append(stored_bytes())
-            assert sizes[-1] <= 2 * sizes[0]
-            for task in tasks[2:-1]:
-                await asks.cancel(task.key)
-            sh(shop, "commit", "-q", "--amend", "-m", "rewritten")
-            sh(shop, "reflog", "expire", "--expire=now", "--all")
-            sh(shop, "gc", "-q", "--prune=now")
-            await tidy_stores(asks.context)
-            async with mini.up():
-                for number in (0, 1, 5):
-                    assert (await asks.wait_final(tasks[number].key)).state == "done"
-                    said = [piece.data async for piece in asks.follow(tasks[number].key)]  # type: ignore[union-attr]
-                    assert said == [b"%d\n" % number]
-                again = await asks.retry(tasks[0].key)
-                assert (await asks.wait_final(again.key)).state == "done"
-            for task in (*tasks, again):
-                shutil.rmtree(asks.context.folder_of(task.key))
-            await tidy_stores(asks.context)
-            assert list_stores(laptop.folder) == []
 
 
 async def test_an_edit_of_a_large_uncommitted_file_is_sent_as_a_difference(tmp_path: Path):

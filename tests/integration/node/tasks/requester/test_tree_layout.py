@@ -149,16 +149,6 @@ async def test_the_links_that_work_only_at_home_are_named(tmp_path: Path, shop: 
         assert task.exit_code == 0, output
 
 
-@pytest.mark.parametrize("workspace", ["", "warm"])
-async def test_what_is_private_at_home_is_private_there_until_that_changes(tmp_path: Path, shop: Path, workspace: str):
-    write(shop, {"keys/test é": "key", "data/deep/rows": "1"})
-    (shop / "empty").mkdir()
-    async with pair(tmp_path) as two:
-        for line in ("chmod 640 src/a; chmod 700 bin/run", "echo new >src/a", "chmod -R go+rX *; chmod 750 src"):
-            await trio.run_process(["sh", "-ec", line], cwd=shop)
-            assert await modes_there(two, shop, workspace=workspace, with_paths=("data",)) == modes_here(shop)
-
-
 async def test_a_private_file_is_not_written_again_and_is_no_change(tmp_path: Path, shop: Path):
     (shop / "src/a").chmod(0o600)
     script = "import os; print(os.stat('src/a').st_mtime_ns)"

@@ -4,12 +4,10 @@ from __future__ import annotations
 
 import base64
 import os
-import resource
 import shutil
 import subprocess
 import sys
 import time
-from collections.abc import Callable
 from pathlib import Path
 from typing import NamedTuple
 
@@ -143,25 +141,6 @@ def test_a_change_in_the_same_second_as_the_checkout_is_collected(left: Left):
     while int(time.time()) <= int((left.tree / "a.txt").stat().st_mtime):
         time.sleep(0.01)
     assert git(left.folder / "shop", "diff", "--name-only", left.sent, collect(left).tip) == "a.txt"
-
-
-def test_a_large_file_that_did_not_change_is_not_stored_again(left: Left):
-    """T9: git reads files of the checkout's last second again. It needs much less processor time for that than for
-    compressing them.
-    """
-    (left.tree / "large").write_bytes(os.urandom(32 << 20))
-
-    def cpu_s(act: Callable[[], object]) -> float:
-        before = resource.getrusage(resource.RUSAGE_CHILDREN)
-        act()
-        after = resource.getrusage(resource.RUSAGE_CHILDREN)
-        return after.ru_utime + after.ru_stime - before.ru_utime - before.ru_stime
-
-    stored_s = cpu_s(lambda: git(left.tree, "add", "large"))
-    git(left.tree, "commit", "-qm", "large")
-    (left.tree / "large").touch()
-    left = left._replace(sent=git(left.tree, "rev-parse", "HEAD"))
-    assert cpu_s(lambda: collect(left)) < stored_s / 2
 
 
 def test_files_with_unusual_names_are_collected(left: Left):

@@ -1,4 +1,4 @@
-"""A project's environment on a worker and the hints of ``node.tasks.worker.sandbox_hints``, with the real pip, npm and
+"""A project's environment on a worker and the hints of ``node.tasks.worker.sandbox_hints``, with the real
 sandbox, and a package mirror on the worker's loopback.
 """
 
@@ -19,8 +19,7 @@ from node.base.config.policy_rules import person_text, read_line, write_line
 from node.base.operations.questions import Answer, Answers
 from node.tasks.launcher.bwrap import Sandbox
 from tests.fakes.clone_answer import answer_clone
-from tests.fakes.registry import Registry, make_wheel, open_registry
-from tests.fakes.trees import write
+from tests.fakes.registry import Registry, open_registry
 from tests.integration.node.base.git.test_repository import make, sh
 from tests.integration.node.tasks.worker.test_setup_cache import pair
 from tests.unit.node.tasks.environment.test_registries import home_with
@@ -33,7 +32,6 @@ SECRETS = {
     ".m2/settings.xml": "CANARY",
     ".config/uv/uv.toml": "# CANARY",
 }
-needs_npm = pytest.mark.skipif(not shutil.which("npm"), reason="npm is not installed")
 
 
 @pytest.fixture
@@ -51,85 +49,6 @@ def worker_environment(tmp_path: Path, files: dict[str, str]) -> dict[str, str]:
         "/bin",
     )
     return {**home_with(tmp_path / "user", files), "SHELL": "/bin/bash", "PATH": ":".join(folders)}
-
-
-async def test_pip_installs_from_the_workers_mirror_once_and_after_a_change_from_links_that_the_task_cannot_write(
-    tmp_path: Path, registry: Registry
-):
-    folder = make(tmp_path / "shop", {"requirements.txt": "-r deps/pinned.list\n", "deps/pinned.list": "dep==1.0.0\n"})
-    settings = f"[global]\nindex-url = http://ana:CANARY@{registry.host}/simple\nfind-links = ~/wheels ~/gone\n"
-    own = worker_environment(tmp_path, {".config/pip/pip.conf": settings, "wheels/a": "", "store/private": "CANARY"})
-    user, name = tmp_path / "user", "dep-3.0.0-py3-none-any.whl"
-    (user / "store" / name).write_bytes(make_wheel("3.0.0"))
-    (user / "wheels" / name).symlink_to(f"../store/{name}")
-    async with pair(tmp_path, own) as two:
-        over, output = await two.run(folder, "dep", auto_setup=FORCED)
-        assert (over.state, over.result.commits, output.endswith("\ndep 1.0.0\n")) == ("done", 0, True), output
-        assert f"pip's mirror {user}/gone" in over.detail
-        (folder / "deps/notes").write_text("no input")
-        assert (await two.run(folder / "deps", "dep", auto_setup=FORCED))[1] == "dep 1.0.0\n"
-        (folder / "deps/pinned.list").write_text("dep==3.0.0\n")
-        _, output = await two.run(folder, "sh", "-c", f"dep; touch {user}/wheels/b; ls {user}/*", auto_setup=FORCED)
-    assert ("\ndep 3.0.0\n" in output, "Read-only" in output, "private" in output) == (True, True, False), output
-    assert registry.logins == []
-
-
-@needs_npm
-async def test_npm_installs_in_a_sub_folder_and_repeats_the_projects_own_build(tmp_path: Path, registry: Registry):
-    files = {
-        f"web/{name}": text
-        for name, text in registry.npm_files("1.0.0", scripts={"prepare": "cp source built"}).items()
-    }
-    folder = make(tmp_path / "shop", {**files, "web/source": "one\n", ".gitignore": "built\n"})
-    async with pair(
-        tmp_path, worker_environment(tmp_path, {".npmrc": f"registry=http://{registry.host}/\n"}), sandbox="off"
-    ) as two:
-        assert (await two.run(folder, "sh", "-c", "dep; cat web/built", auto_setup=FORCED))[1].endswith(
-            "dep 1.0.0\none\n"
-        )
-        (folder / "web/source").write_text("two\n")
-        output = (await two.run(folder, "sh", "-c", "dep; cat web/built", auto_setup=FORCED))[1]
-        assert (output.endswith("dep 1.0.0\ntwo\n"), "npm ci" in output) == (True, False), output
-
-
-@needs_npm
-async def test_a_changed_lock_file_replaces_a_workspaces_dependencies_and_keeps_its_output(
-    tmp_path: Path, registry: Registry
-):
-    folder = make(tmp_path / "shop", {**registry.npm_files("1.0.0"), ".gitignore": "out\n"})
-    own = worker_environment(tmp_path, {".npmrc": f"registry=http://{registry.host}/\n"})
-    words, outputs = ("sh", "-c", "mkdir -p out; dep >>out/package.json; cat out/package.json"), []
-    async with pair(tmp_path, own) as two:
-        for version in ("1.0.0", "1.0.0", "2.0.0", "2.0.0"):
-            for name, text in registry.npm_files(version).items():
-                (folder / name).write_text(text)
-            outputs.append((await two.run(folder, *words, auto_setup=FORCED, workspace="warm"))[1])
-        assert ["npm ci" in output for output in outputs] == [True, False, True, False]
-        assert outputs[-1] == 2 * "dep 1.0.0\n" + 2 * "dep 2.0.0\n"
-        assert len({path.parent for path in two.kept()}) == 1, "nothing of a used workspace is cached"
-
-
-@needs_npm
-async def test_an_ignored_lock_file_that_is_sent_decides_the_install(tmp_path: Path, registry: Registry):
-    files = registry.npm_files("1.0.0")
-    ignored = {"package-lock.json": files.pop("package-lock.json")}
-    folder = make(tmp_path / "shop", {**files, ".gitignore": "*lock*\n", ".npmrc": "package-lock=false\n"})
-    write(folder, ignored)
-    own = worker_environment(tmp_path, {".npmrc": f"registry=http://{registry.host}/\n"})
-    async with pair(tmp_path, own) as two:
-        without = await two.asks.start(dataclasses.replace(two.request(folder, "true"), auto_setup=FORCED))
-        assert [install.command for install in without.task.spec.auto_setup.installs] == [
-            "npm install --no-package-lock"
-        ]
-        await two.asks.wait_final(without.task.key)
-        await answer_clone(two.asks.context, folder, install=True, paths=["package-lock.json"])
-        _, output = await two.run(folder, "dep", ignored=None)
-        assert ("npm ci" in output, output.endswith("dep 1.0.0\n")) == (True, True), output
-        write(folder, {"yarn.lock": "__metadata:\n"})
-        request = dataclasses.replace(two.request(folder, "true"), with_paths=("yarn.lock",), ignored=None)
-        submitted = await two.asks.start(request)
-        assert [install.command for install in submitted.task.spec.auto_setup.installs] == ["yarn install --immutable"]
-        assert "sent, but not used by the install, so versions may differ: package-lock.json" in submitted.notes
 
 
 async def test_the_question_is_asked_without_a_lock_file_and_its_yes_keeps_workspaces(tmp_path: Path):
@@ -283,12 +202,10 @@ async def test_the_first_task_says_that_a_blocked_sandbox_does_not_isolate_it(tm
         ]
 
 
-@pytest.mark.parametrize("words", [("mvn", "-v"), ("java", "-XshowSettings:security", "-version")])
-async def test_the_systems_java_and_maven_work_in_the_sandbox(tmp_path: Path, words: tuple[str, ...]):
-    if not shutil.which(words[0], path="/usr/bin"):
-        pytest.skip(f"{words[0]} is not installed")
+@pytest.mark.skipif(not shutil.which("mvn", path="/usr/bin"), reason="needs Maven")
+async def test_the_systems_java_and_maven_work_in_the_sandbox(tmp_path: Path):
     async with pair(tmp_path) as two:
-        over, output = await two.run(make(tmp_path / "shop", {"a": ""}), *words)
+        over, output = await two.run(make(tmp_path / "shop", {"a": ""}), "mvn", "-v")
         assert over.state == "done", output
 
 

@@ -133,26 +133,11 @@ async def run_edited(two: Pair, folder: Path, content: bytes) -> list[Path]:
     return [file for store in two.mini.folder.glob("repos/*/*.git") for file in list_loose(store).values()]
 
 
-async def test_an_edit_of_a_large_file_comes_without_a_copy_of_its_base(tmp_path: Path):
-    folder, content = with_large_files(tmp_path)
-    async with pair(tmp_path) as two:
-        await two.run(folder)
-        [first] = two.packs()
-        assert len(await run_edited(two, folder, content + b"more")) == 1
-        assert len(await run_edited(two, folder, content[:99] + b"inserted" + content[999:])) == 2
-        assert all(pack.stat().st_size < 2_000 for pack in two.packs() if pack != first)
-        scattered = bytearray(content)
-        scattered[::20_000] = bytes(len(scattered[::20_000]))
-        assert len(await run_edited(two, folder, bytes(scattered))) == 2, "git's own delta is smaller"
-
-
 @pytest.mark.usefixtures("lower_threshold")
-@pytest.mark.parametrize("harm", ["lost base", "damaged", "other count", "too large"])
+@pytest.mark.parametrize("harm", ["lost base", "damaged", "other count"])
 async def test_after_an_edit_that_cannot_be_used_all_is_sent(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, harm: str
 ):
-    if harm == "too large":  # The limit has a margin of 1 MiB.
-        monkeypatch.setattr(edits, "LARGE_FILE_BYTES", 3 << 20)
     folder, content = with_large_files(tmp_path)
     pack_edit = edits.pack_edit
     async with pair(tmp_path) as two:
@@ -162,10 +147,8 @@ async def test_after_an_edit_that_cannot_be_used_all_is_sent(
             base.unlink()
         elif harm == "damaged":
             monkeypatch.setattr(edits, "pack_edit", lambda *versions: pack_edit(*versions)[:-40])
-        elif harm == "other count":
-            monkeypatch.setattr(unpack, "EDIT_HEADER", b"PACK\0\0\0\2\0\0\0\2")
         else:
-            monkeypatch.setattr(unpack, "EDITED_BYTES_MAX", 1 << 20)
+            monkeypatch.setattr(unpack, "EDIT_HEADER", b"PACK\0\0\0\2\0\0\0\2")
         assert set(await run_edited(two, folder, content + b"2")) <= {base}
 
 

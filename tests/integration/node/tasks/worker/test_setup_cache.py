@@ -93,29 +93,6 @@ async def test_an_unconfirmed_setup_script_does_not_run(tmp_path: Path):
             await two.run(folder, "true", setup_yes=False)
 
 
-async def test_a_setup_script_runs_once_and_its_files_work_in_later_tasks(tmp_path: Path):
-    folder = make(tmp_path / "shop", FILES)
-    async with pair(tmp_path) as two:
-        over, output = await two.run(folder)
-        assert output == "setting up\ntool of v1\ndependency\nhome\n", over
-        assert over.result is not None
-        assert over.result.commits == 0, "files of the setup script are not part of the result"
-        while [path.name for path in two.kept()] != ["files", "spare"]:  # noqa: ASYNC110 - a folder's renaming wakes nobody
-            await trio.sleep(0.01)
-        (folder / "app" / "main").write_text("changed\n")
-        assert (await two.run(folder, ".venv/bin/tool"))[1] == "tool of v1\n", "a program of it is found at its path"
-        assert (await two.run(folder, "sh", "-c", "rm -r .venv; echo spoilt > app/node_modules/one; pwd"))[
-            1
-        ] == "/tree/shop\n"
-        assert (await two.run(folder, "sh", "-c", "cd app && git ls-files main"))[1] == "main\n", (
-            "git knows its subfolder at that path"
-        )
-        assert (await two.run(folder))[1] == "tool of v1\ndependency\nhome\n", "each has a copy of its own"
-        (folder / "deps.lock").write_text("v2\n")
-        assert (await two.run(folder))[1] == "setting up\ntool of v2\ndependency\nhome\n"
-        assert (await two.run(folder, "ls", ".venv", setup=False))[0].state == "failed"
-
-
 async def test_a_failing_setup_script_shows_its_output_and_the_command_does_not_run(tmp_path: Path):
     folder = make(tmp_path / "shop", {".hivemesh/setup": "echo no such package >&2; exit 3\n"})
     async with pair(tmp_path) as two:

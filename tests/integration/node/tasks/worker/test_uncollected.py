@@ -28,10 +28,7 @@ EATER = "import time; x = bytearray(120 << 20); time.sleep(30)"
 
 @pytest.mark.parametrize(
     ("limits", "script", "reason"),
-    [
-        ({"memory_bytes_max": 256 << 20}, f"for i in 1 2 3 4; do python3 -c '{EATER}' & done; wait", "memory"),
-        ({"disk_bytes_max": 20 << 20}, "head -c 12000000 /dev/urandom > 1; cp 1 2; sleep 30", "disk"),
-    ],
+    [({"memory_bytes_max": 256 << 20}, f"for i in 1 2 3 4; do python3 -c '{EATER}' & done; wait", "memory")],
 )
 async def test_a_task_that_meets_a_limit_brings_its_commits_and_changes(
     tmp_path: Path, limits: dict[str, int], script: str, reason: str

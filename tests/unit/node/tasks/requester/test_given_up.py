@@ -3,8 +3,8 @@
 from __future__ import annotations
 
 import os
-from collections.abc import AsyncIterator, Iterator
-from contextlib import asynccontextmanager, contextmanager
+from collections.abc import Iterator
+from contextlib import contextmanager
 from dataclasses import replace
 from pathlib import Path
 from types import SimpleNamespace
@@ -70,16 +70,13 @@ class Requester:
     async def retry(self, key: Key) -> None:
         self.retried.append(key)
 
-    @asynccontextmanager
-    async def started(self) -> AsyncIterator[list[Any]]:
-        """Start as after a restart, and yield the items once a worker that is gone would count as such."""
+    async def start(self) -> list[Any]:
+        """Start as after a restart, and return the items once a worker that is gone would count as such."""
         self.items.clear()
         node: Any = self
-        async with trio.open_nursery() as nursery:
-            nursery.start_soon(GivenUpTasks(node, node, node.retry).run)
-            await trio.sleep(2 * GONE_S)
-            yield list(self.items.values())
-            nursery.cancel_scope.cancel()
+        with trio.move_on_after(2 * GONE_S):
+            await GivenUpTasks(node, node, node.retry).run()
+        return list(self.items.values())
 
 
 @pytest.mark.parametrize(
@@ -103,12 +100,12 @@ async def test_an_end_is_named_with_a_way_on_and_sent_again_only_if_that_is_safe
     tmp_path: Path, task: Task, what: str, advice: str, can_retry: bool
 ):
     node = Requester(tmp_path, task)
-    async with node.started() as [item]:
-        assert item.what.endswith(what)
-        assert "make report" in item.text
-        assert item.hints[0].endswith(f"{advice} {task.text_id[:12]}")
-        assert ("retry" in item.options) == can_retry
-        await item.settle("retry", "")
+    [item] = await node.start()
+    assert item.what.endswith(what)
+    assert "make report" in item.text
+    assert item.hints[0].endswith(f"{advice} {task.text_id[:12]}")
+    assert ("retry" in item.options) == can_retry
+    await item.settle("retry", "")
     assert node.retried == ([task.key] if can_retry else [])
 
 
@@ -116,11 +113,11 @@ async def test_a_dismissed_or_retried_task_is_not_named_after_a_restart(tmp_path
     first, second = (detached(number, "failed", reason="unreachable") for number in (1, 2))
     retried = detached(3, "refused")
     node = Requester(tmp_path, first, second, retried, replace(retried, key=retried.key.next_attempt, state="done"))
-    async with node.started() as [item]:
-        assert item.what == "2 tasks gave up waiting for their machine"
-        await item.settle("dismiss", "")
-    async with node.started() as items:
-        assert (items, node.retried) == ([], [])
+    [item] = await node.start()
+    assert item.what == "2 tasks gave up waiting for their machine"
+    await item.settle("dismiss", "")
+    items = await node.start()
+    assert (items, node.retried) == ([], [])
 
 
 @pytest.mark.parametrize(
@@ -131,16 +128,16 @@ async def test_a_task_on_a_machine_that_is_gone_is_named_and_its_end_is_news_aga
 ):
     task = detached(1, "accepted", any_machine=any_machine)
     node = Requester(tmp_path, task, mini="gone")
-    async with node.started() as [item]:
-        assert item.text.startswith("mini: the machine is gone")
-        assert advice in item.hints[0]
-        assert item.options == ("ok",), "it may have run"
-        await item.settle("ok", "")
-    async with node.started() as items:
-        assert items == []
+    [item] = await node.start()
+    assert item.text.startswith("mini: the machine is gone")
+    assert advice in item.hints[0]
+    assert item.options == ("ok",), "it may have run"
+    await item.settle("ok", "")
+    items = await node.start()
+    assert items == []
     node.tasks[task.key] = replace(task, state="lost")
-    async with node.started() as [item]:
-        assert item.what.endswith("lost")
+    [item] = await node.start()
+    assert item.what.endswith("lost")
 
 
 async def test_a_long_run_without_a_limit_is_named_once(tmp_path: Path):
@@ -149,9 +146,9 @@ async def test_a_long_run_without_a_limit_is_named_once(tmp_path: Path):
     young = detached(2, "running", spec=unlimited, started_ms=NOW_MS - LONG_MS + 1)
     limited = detached(3, "running", started_ms=1)
     node = Requester(tmp_path, long, young, limited)
-    async with node.started() as [item]:
-        assert item.what == "a run on mini has gone on for over 4 hours"
-        assert item.hints == (f"  to end: hivemesh task cancel {long.text_id[:12]}",)
-        await item.settle("ok", "")
-    async with node.started() as items:
-        assert items == []
+    [item] = await node.start()
+    assert item.what == "a run on mini has gone on for over 4 hours"
+    assert item.hints == (f"  to end: hivemesh task cancel {long.text_id[:12]}",)
+    await item.settle("ok", "")
+    items = await node.start()
+    assert items == []

@@ -12,7 +12,6 @@ from node.machines.upkeep.rescue import list_only_copies, rescue_one
 from node.tasks.worker.workspace import lifecycle
 from node.undo.store import list_copies
 from tests.fakes.overlays import until
-from tests.fakes.trees import write
 from tests.integration.node.base.git.test_repository import make
 from tests.integration.node.tasks.worker.test_setup_cache import Pair, pair
 from tests.integration.node.tasks.worker.workspace.test_lifecycle import kept, warm
@@ -32,43 +31,6 @@ def copies(two: Pair, *, is_older: bool = False) -> dict[str, dict[str, str]]:
         for copy in list_copies(str(two.mini.folder / "undo"))
         if copy.is_older == is_older
     }
-
-
-async def test_a_task_names_each_copy(tmp_path: Path, monkeypatch: pytest.MonkeyPatch):
-    folder = make(tmp_path / "shop", FILES)
-    async with pair(tmp_path) as two:
-
-        async def saved(script: str, **options: object) -> dict[str, list[str]]:
-            task, _ = await warm(two, folder, script, **options)
-            named = task.left.set_aside if task.left else ()
-            assert {one.id for one in named} <= copies(two).keys()
-            return {one.reason: sorted(path.path.decode() for path in one.paths.largest) for one in named}
-
-        def the_copy() -> dict[str, str]:
-            [files] = copies(two).values()
-            return files
-
-        assert await saved(leave("1")) == {}
-        assert await saved(leave("2"), workspace="fresh") == {"fresh": ["out/"]}
-        assert the_copy() == {"out/model": "1"}
-        monkeypatch.setattr(lifecycle, "boot_id", lambda: "another")
-        assert await saved(f"{leave('3')}; kill -9 $$") == {"unusable": ["out/"], "killed": ["out/"]}
-        assert the_copy() == {"out/model": "3"}
-        assert await saved("mkdir own; echo '*' >own/.gitignore; printf 4 >own/log; touch returned") == {}
-        assert await saved(f"{leave('5')}; {leave('6', 'out2')}") == {"changed": ["own/"]}
-        assert the_copy() == {"out/model": "3", "own/log": "4"}
-        write(folder, {".gitignore": "node_modules/\nnew/\n", "out2": "a file now"})
-        assert await saved(leave("7", "new")) == {"changed": ["out/", "out2/"]}
-        earlier = {"out/model": "5", "out2/model": "6", "own/log": "4"}
-        assert the_copy() == earlier
-        assert await saved(leave("8", "new"), artifacts=("new",)) == {"artifact": ["new/"]}
-        assert the_copy() == earlier | {"new/model": "7"}
-        for text in "9a":
-            await until(lambda: all((one / "fetched").exists() for one in two.mini.folder.glob("tasks/*")))
-            assert list(await saved(leave(text, "new"), artifacts=("new",))) == ["returned"]
-        assert the_copy() == earlier | {"new/model": "9"}
-        older = [text for files in copies(two, is_older=True).values() for text in files.values()]
-        assert sorted(older) == ["1", "2", "3", "7"], "the requester has 8"
 
 
 async def test_eviction_age_a_crash_and_a_purge_lose_none(tmp_path: Path, monkeypatch: pytest.MonkeyPatch):

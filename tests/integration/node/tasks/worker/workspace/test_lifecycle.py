@@ -48,44 +48,6 @@ async def test_ignored_files_paths_and_times_last_and_nothing_else_does(tmp_path
         assert [one.result and one.result.commits for one in (first, second)] == [1, 0]
 
 
-async def test_each_user_and_work_tree_has_its_own_and_fresh_replaces_it(tmp_path: Path):
-    folder = make(tmp_path / "shop", PLAIN)
-    git(folder, "worktree", "add", "-q", str(tmp_path / "other"))
-    agent = CallingAgent((1, 1), session="one")
-    async with pair(tmp_path) as two:
-        for options, runs in (
-            ({}, 1),
-            ({"workspace": ""}, 1),
-            ({"cwd": tmp_path / "other"}, 1),
-            ({"calling_agent": agent}, 1),
-            ({"calling_agent": dataclasses.replace(agent, session="two")}, 1),
-            ({"calling_agent": agent}, 2),
-            ({}, 2),
-            ({"workspace": "fresh"}, 1),
-            ({}, 2),
-        ):
-            task, output = await warm(two, folder, **options)
-            assert (output, task.is_warm) == ("x" * runs, runs > 1), options
-        again = await two.asks.retry(task.key, {}, CallingAgent((2, 2)))
-        assert not (await two.asks.wait_final(again.key)).is_warm
-        with pytest.raises(Usage, match="--warm needs a git repository"):
-            await warm(two, folder, tree=False)
-
-
-async def test_a_cancel_keeps_it_and_of_two_the_one_that_was_taken_last_is_used(tmp_path: Path):
-    folder = make(tmp_path / "shop", PLAIN)
-    async with pair(tmp_path) as two:
-        for beside, expected in (([], "longx"), ([("x", True), ("xx", False)], "xxx")):
-            request = two.request(folder, "sh", "-c", f"printf long >runs.o; touch {expected}.o; exec sleep 600")
-            long = (await two.asks.start(dataclasses.replace(request, workspace="warm"))).task
-            await until(lambda name=expected: list(two.mini.folder.glob(f"tasks/*/tree/{name}.o")))
-            ran = [await warm(two, folder) for _ in beside]
-            assert [(out, "another task was using" in task.detail) for task, out in ran] == beside
-            await two.asks.cancel(long.key)
-            await two.asks.wait_final(long.key)
-            assert (await warm(two, folder))[1] == expected
-
-
 @either_way
 async def test_a_cancel_that_has_to_kill_a_child_does_not_keep_it(tmp_path: Path, sandbox: str):
     folder = make(tmp_path / "shop", PLAIN)
@@ -128,20 +90,6 @@ async def test_a_failed_build_returns_no_old_artifact(tmp_path: Path):
             "b.o\n",
             [True, False],
         )
-
-
-@either_way
-async def test_a_setup_runs_once_and_no_leftover_enters_its_cache(tmp_path: Path, sandbox: str):
-    folder = make(tmp_path / "shop", FILES)
-    use = ".venv/bin/tool; cat app/node_modules/one ~/.tool/file"
-    async with pair(tmp_path, sandbox=sandbox) as two:
-        assert (await warm(two, folder, "echo left >app/node_modules/one"))[1] == "setting up\n"
-        assert (await warm(two, folder, f"{use}; rm -r .venv"))[1] == "tool of v1\nleft\nhome\n"
-        for option in ("", "warm"):
-            assert (await warm(two, folder, use, workspace=option))[1] == "tool of v1\ndependency\nhome\n"
-        assert (await warm(two, folder, "true", workspace="fresh"))[1] == "setting up\n"
-        write(folder, {"deps.lock": "v2\n"})
-        assert (await warm(two, folder, use))[1] == "setting up\ntool of v2\ndependency\nhome\n"
 
 
 async def test_a_carried_file_is_not_kept(tmp_path: Path):

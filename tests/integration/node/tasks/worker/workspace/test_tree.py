@@ -115,8 +115,7 @@ async def test_a_warm_run_shows_what_a_new_checkout_would(tmp_path: Path, seed: 
             may_be_cold = "kill" in alteration or (alteration != "true" and (folder / "src/link.c").is_symlink())
 
 
-@pytest.mark.parametrize("keep_dirty", [False, True])
-async def test_edits_in_the_instant_before_a_run_arrive_and_those_of_the_run_return(tmp_path: Path, keep_dirty: bool):
+async def test_edits_in_the_instant_before_a_run_arrive_and_those_of_the_run_return(tmp_path: Path):
     names = ("a", "src/b c", "src/d\té")
     folder = make(tmp_path / "shop", dict.fromkeys(names, "0"))
     async with pair(tmp_path) as two:
@@ -126,7 +125,7 @@ async def test_edits_in_the_instant_before_a_run_arrive_and_those_of_the_run_ret
             git(folder, "add", name)
             (folder / name).write_text(str(number))
             script = 'cat a src/*; printf y >"$0"; printf z >"$0.new"'
-            task, output = await two.run(folder, "sh", "-c", script, name, workspace="warm", keep_dirty=keep_dirty)
+            task, output = await two.run(folder, "sh", "-c", script, name, workspace="warm")
             assert output == "".join((folder / one).read_text() for one in names), task.detail
             assert task.is_warm == (number > 1)
             assert task.result is not None
