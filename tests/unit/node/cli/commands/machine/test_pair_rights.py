@@ -1,0 +1,39 @@
+"""After a pairing in which the person chose the rights one by one, each no holds."""
+
+from __future__ import annotations
+
+from types import SimpleNamespace
+from typing import Any
+
+import pytest
+
+from node.cli.commands.machine import pair
+from tests.fakes.dialogue import Dialogue
+from tests.fakes.dialogue import cli as cli
+
+
+def settle(cli: Dialogue, role: str, answers: str) -> dict[str, str]:
+    """Answer the questions about mini, and return the settings that were changed."""
+    earlier = {"runs": "ask", "terminals.allow": "ask", "updates": "ask"}
+    cli.replies |= {"status": {"sandbox": "none"}, "trust.show": {"settings": earlier}, "config.set": {"applied": True}}
+    screen: Any = SimpleNamespace(chooses=True, issuer_key="mini1", hosts={"nas1": "nas"})
+    found = {"role": role, "name": "mini", "via": "mini", "node": "mini1"}
+    assert pair._settle_rights(cli.console(answers), screen, found).startswith("Paired with mini.")
+    return {change["key"]: change["value"] for change in cli.sent("config.set")}
+
+
+@pytest.mark.parametrize(("first", "changed"), [("y", {"runs": "mine"}), ("", {})])
+def test_a_new_machine_gives_only_the_chosen_rights(
+    cli: Dialogue, monkeypatch: pytest.MonkeyPatch, first: str, changed: dict[str, str]
+) -> None:
+    monkeypatch.setattr(pair, "ask_about_machines", lambda _: None)
+    assert settle(cli, "joiner", f"{first}\nn\n\n") == changed
+    assert cli.sent("trust.change") == [{"machine": "mini1", "sessions": "no", "untrusted": not changed}]
+
+
+def test_an_admin_refuses_what_all_others_have_and_asks_for_each_further_machine(cli: Dialogue) -> None:
+    cli.replies["trust.gaps"] = {"inherited": {"mini1": ["runs", "terminals"]}}
+    assert settle(cli, "issuer", "\n" * 4) == {}
+    here, elsewhere = cli.sent("trust.change")
+    assert (here["sessions"], here["refused"], here["must_ask"]) == ("no", ["runs", "terminals"], None)
+    assert elsewhere == {"machine": "mini1", "yes_on": [], "no_on": ["nas1"], "trust": False}
