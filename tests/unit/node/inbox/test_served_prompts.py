@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import json
+from contextlib import nullcontext
 from dataclasses import replace
 from types import SimpleNamespace
 from typing import Any
@@ -11,9 +13,10 @@ import pytest
 import trio
 import trio.testing
 
+from node.base.agents.codex import server_dialogs
 from node.base.agents.parts.prompts import ServedPrompt
 from node.base.agents.transcript import Kind
-from node.base.messages.inbox import THERE
+from node.base.messages.inbox import DIALOG, THERE
 from node.inbox.sources import plans, served_prompts
 from node.inbox.sources.served_prompts import ServedPrompts, shows
 from node.sessions.status.summary import SessionState
@@ -89,3 +92,63 @@ async def test_the_list_of_sessions_shows_a_servers_dialog_without_its_secret(la
     await server.opened(prompt_of(laptop, f"deploy {SECRET}"))
     working = SessionState(replace(BODY, agent="codex", session="s", status="working"), True, "hook")
     assert served.with_prompt(working).body.waiting_for == "permission: Bash deploy <github-token>"
+
+
+async def test_a_dialog_whose_server_is_lost_stays_listed_and_says_where_to_answer(laptop: Laptop) -> None:
+    watcher: Any = SimpleNamespace(announce=bool)
+    server = served_prompts._Server(ServedPrompts(laptop.items, watcher, {}, laptop.gate_dir), "codex")
+    await server.opened(prompt_of(laptop, "make"))
+    assert [one.mode for one in laptop.items] == [DIALOG]
+    server.lost()
+    assert [one.mode for one in laptop.items] == [THERE]
+    assert await laptop.answer(laptop.me) != "taken"
+
+
+async def test_a_new_connection_finds_the_dialogs_that_already_stand_and_ends_them_with_their_turn(
+    laptop: Laptop, monkeypatch: pytest.MonkeyPatch, nursery: trio.Nursery
+) -> None:
+    post, messages = trio.open_memory_channel[str](16)
+    statuses = {"idle": {"type": "idle"}, "waiting": {"type": "active", "activeFlags": ["waitingOnApproval"]}}
+    resumed = []
+
+    async def send_message(text: str) -> None:
+        asked = json.loads(text)
+        thread = asked["params"].get("threadId")
+        result = {"data": list(statuses), "thread": {"id": thread, "status": statuses.get(thread)}}
+        await post.send(json.dumps({"id": asked["id"], "result": result}))
+        if asked["method"] == "thread/resume":
+            resumed.append(thread)
+            params = {"threadId": thread, "command": "make", "cwd": laptop.call.cwd}
+            await post.send(json.dumps({"id": 70, "method": "item/commandExecution/requestApproval", "params": params}))
+
+    connection = SimpleNamespace(get_message=messages.receive, send_message=send_message)
+    monkeypatch.setattr(server_dialogs, "open_background_server", lambda *_: nullcontext(connection))
+    opened: list[ServedPrompt] = []
+    closed: list[ServedPrompt] = []
+    listener: Any = SimpleNamespace(opened=AsyncMock(side_effect=opened.append), closed=closed.append)
+    nursery.start_soon(server_dialogs.follow_dialogs, laptop.project, listener)
+    await trio.testing.wait_all_tasks_blocked()
+    assert (resumed, [prompt.session for prompt in opened], closed) == (["waiting"], ["waiting"], [])
+    ended = {"threadId": "waiting", "status": {"type": "idle"}}
+    await post.send(json.dumps({"method": "thread/status/changed", "params": ended}))
+    await trio.testing.wait_all_tasks_blocked()
+    assert closed == opened
+
+
+async def test_a_plan_without_the_server_is_listed_but_cannot_be_approved_from_afar(
+    laptop: Laptop, monkeypatch: pytest.MonkeyPatch, nursery: trio.Nursery
+) -> None:
+    seen = SimpleNamespace(cwd=laptop.call.cwd, has_plan=True, event=Kind.ENDED, turn_ms=1)
+    monkeypatch.setattr(laptop.items, "is_served", lambda key: False)
+    watcher: Any = SimpleNamespace(
+        changes=lambda: nullcontext(SimpleNamespace(receive=trio.sleep_forever)),
+        running=lambda: [SimpleNamespace(key=("codex", "s"), in_turn=False)],
+        evidence=lambda *key: SimpleNamespace(seen=seen),
+    )
+    conversations = AsyncMock(**{"last_plan.return_value": "Rename it."})
+    nursery.start_soon(plans.Plans(laptop.items, watcher, conversations, {}, AsyncMock(), laptop.gate_dir).run)
+    await laptop.items.changed.wait()
+    [one] = laptop.items
+    assert (one.item.body.command, one.mode) == ("Rename it.", THERE)
+    assert "cannot leave Plan mode from afar" in one.item.request.effect
+    assert await laptop.answer(laptop.me, wakes=True) != "taken"
