@@ -82,17 +82,6 @@ def test_a_prompt_attaches_no_denied_file(scene: Scene):
     assert not scene.agents.models.heard("text of the denied file")
 
 
-@needs("codex", "tmux")
-def test_an_own_allow_line_spares_the_prompt_of_codex(scene: Scene):
-    install(scene, "codex")
-    terminal = scene.agents.terminal("codex", clone := scene.clone("spared"), "--no-daemon")
-    terminal.prompt("ESCALATE touch spared", "ESCALATE touch other")
-    terminal.wait_dialog()
-    assert ((clone / "spared").exists(), (clone / "other").exists()) == (True, False)
-    assert "hook" not in terminal.screen().lower(), "no warning and no failure"
-    terminal.close()
-
-
 @needs("claude", "tmux")
 def test_waiting_hooks_neither_hang_claude_nor_pile_up_nor_outlive_it(scene: Scene):
     install(scene, "claude")

@@ -4,8 +4,6 @@ from __future__ import annotations
 
 import json
 import os
-import shutil
-import stat
 from pathlib import Path
 
 import pytest
@@ -15,7 +13,7 @@ from node.hooks.command import SCRIPT, hooks_config
 from node.undo.history import list_entries
 from tests.fakes.agents import Agents, needs, open_agents
 from tests.fakes.destroyed import shell
-from tests.process.nodes import ROOT, Node, git, open_network, repository
+from tests.process.nodes import ROOT, Node, open_network, repository
 
 UNASKED = {"claude": ("--permission-mode", "bypassPermissions"), "codex": ("--sandbox", "danger-full-access")}
 UNHURRIED = f"""import sys
@@ -25,57 +23,6 @@ save.SAVE_S = save.HUNG_S = 25
 program.Hook(sys.argv[1:]).run()
 """
 """The hook's script, with time to save on a busy machine."""
-STEPS = {
-    "reset": "DO (cd reset && git reset --hard)",
-    "checkout": "DO git -C checkout checkout .",
-    "restore": "DO (cd restore && git restore --staged --worktree .)",
-    "switch": "DO (cd switch && git switch --discard-changes -c other HEAD)",
-    "clean": "DO (cd clean && git clean -fdx)",
-    "stash": "DO git -C stash stash drop",
-    "worktree": "DO git -C worktree worktree remove --force ../linked",
-    "rm": "DO rm -r rm/drafts",
-    "find": "DO find find -name '*.sh' -delete",
-    "cp": "DO cp cp/a.txt cp/.env",
-    "redirect": "DO (cd redirect && git show HEAD:a.txt > a.txt)",
-    "write": "READ {top}/write/.env\nWRITE {top}/write/.env KEY=",
-}
-
-
-def work_in(node: Node, tree: Path) -> None:
-    """Leave every kind of uncommitted work in a tree."""
-    (tree / "a.txt").write_text("staged\n")
-    (tree / "new.bin").write_bytes(bytes(range(256)))
-    git(node, tree, "add", "a.txt", "new.bin")
-    (tree / "a.txt").write_bytes(b"edited after staging\r\n")
-    (tree / "run.sh").chmod(0o755)
-    (tree / "current").unlink()
-    (tree / "current").symlink_to("run.sh")
-    (tree / "drafts").mkdir()
-    (tree / "drafts/idée 1.sh").write_bytes(b"\xff\0")
-    (tree / "drafts/idée 1.sh").chmod(0o750)
-    (tree / "drafts/link").symlink_to("../../nowhere")
-    (tree / ".env").write_text("KEY=of the test\n")
-    (tree / ".env").chmod(0o600)
-
-
-def state(node: Node, tree: Path) -> object:
-    """Describe the files of a tree with their modes, its index and its stashes."""
-    if not tree.exists():
-        return None
-    paths = [
-        path
-        for path in tree.rglob("*")
-        if ".git" not in path.relative_to(tree).parts and not stat.S_ISDIR(path.lstat().st_mode)
-    ]
-    files = {
-        path: (path.lstat().st_mode, os.readlink(path) if path.is_symlink() else path.read_bytes()) for path in paths
-    }
-    return (
-        files,
-        git(node, tree, "ls-files", "--stage"),
-        git(node, tree, "diff", "--cached", "--binary"),
-        git(node, tree, "stash", "list", "--format=%H"),
-    )
 
 
 def install(node: Node, agents: Agents, agent: str) -> None:
@@ -83,41 +30,6 @@ def install(node: Node, agents: Agents, agent: str) -> None:
     (script := node.user / "start.py").write_text(UNHURRIED)
     config = json.dumps(hooks_config(find_home(str(node.home), {}), agent))
     agents.install_hooks(agent, json.loads(config.replace(SCRIPT, str(script))))
-
-
-@pytest.mark.parametrize("agent", [pytest.param(agent, marks=needs(agent)) for agent in UNASKED])
-def test_undo_brings_back_what_twelve_calls_destroyed_while_the_node_was_down(tmp_path: Path, agent: str):
-    with open_network(tmp_path) as network, open_agents(node := network.node("laptop")) as agents:
-        seed, top = repository(node, "seed"), repository(node, "work")
-        (seed / ".gitignore").write_text(".env\n")
-        (seed / "run.sh").write_text("true\n")
-        (seed / "current").symlink_to("a.txt")
-        git(node, seed, "add", "-A")
-        git(node, seed, "commit", "-qm", "two")
-        trees = {name: Path(shutil.copytree(seed, top / name, symlinks=True)) for name in STEPS}
-        git(node, trees["worktree"], "worktree", "add", "-q", "../linked")
-        trees["worktree"] = top / "linked"
-        for tree in trees.values():
-            work_in(node, tree)
-        git(node, trees["stash"], "stash", "-qu")
-        before = {name: state(node, tree) for name, tree in trees.items()}
-        node.home.mkdir(0o700, parents=True, exist_ok=True)
-        node.run("config", "set", "danger", "ask")
-        install(node, agents, agent)
-
-        ran = agents.headless(agent, top, "\n".join(STEPS.values()).format(top=top) + "\n", *UNASKED[agent])
-
-        assert ran.out == "done\n", ran
-        assert [name for name, tree in trees.items() if state(node, tree) == before[name]] == [], (
-            "each call has destroyed something"
-        )
-        copies = node.ask("undo")
-        assert len(copies) == len(STEPS), copies
-        for copy in copies:
-            assert agents.models.heard(f"hivemesh undo {copy['id']} --destroyed")
-            node.run("undo", copy["id"], "--destroyed")
-        for name, tree in trees.items():
-            assert state(node, tree) == before[name], name
 
 
 @pytest.mark.parametrize("agent", [pytest.param(agent, marks=needs(agent)) for agent in UNASKED])

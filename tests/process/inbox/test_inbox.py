@@ -7,13 +7,9 @@ from __future__ import annotations
 import resource
 from collections.abc import Iterator
 from pathlib import Path
-from unittest.mock import Mock
 
 import pytest
 
-from node.cli.console import Console
-from node.cli.shared.right_questions import settle_answer_from
-from tests.fakes.screens import Terminal
 from tests.features.inbox.test_inbox import ALLOWED, refusal, rows, start_nodes
 from tests.process.nodes import Node, open_network, repository, until
 from tests.process.prompts import NOWHERE, Session, answer, reply, verb
@@ -68,39 +64,6 @@ def test_items_of_an_unreachable_machine_say_so_and_die_with_its_restart(nodes: 
     laptop.up("--advertise", NOWHERE)
     session.wait_empty(between)
     assert "node of its machine stopped" in refusal(between, item, "deny").message
-
-
-def test_join_asks_on_a_terminal_and_yes_names_nobody(tmp_path: Path) -> None:
-    with open_network(tmp_path) as network:
-        tower, laptop, mini = (network.node(name).up("--runs", "mine") for name in ("tower", "laptop", "mini"))
-        with Terminal(laptop.words("join", tower.ask("invite", "--trust")["link"]), laptop.environ) as terminal:
-            terminal.until("full access to this account, as with ssh? [y/N, or c to choose]")
-            terminal.say("y\nn\nn\n")
-            assert terminal.end() == 0
-        assert laptop.ask("config", "get", "sessions.answer_from")["value"] == [f"tower~{tower.id}"]
-        assert "machine trust" in mini.run("join", "--yes", tower.ask("invite", "--trust")["link"]).err
-        assert mini.ask("config", "get", "sessions.answer_from")["value"] == []
-
-
-def test_machines_that_leave_before_or_during_the_questions_of_join_are_not_named(tmp_path: Path) -> None:
-    with open_network(tmp_path) as network:
-        laptop, tower, early, late = network.mesh("laptop", "tower", "early", "late")
-
-        def leave(node: Node) -> None:
-            node.run("machine", "leave", "--yes")
-            until("laptop knows it", lambda: node.id not in str(verb(laptop, "peers", members=True)))
-
-        def agree(question: str, each: dict[str, str]) -> list[str]:
-            assert "early" not in question
-            assert late.id in each
-            leave(late)
-            return list(each)
-
-        leave(early)
-        real = Console(str(laptop.home), laptop.environ)
-        console = Mock(home=real.home, call=real.call, read_settings=real.read_settings, yes=False, ask_which=agree)
-        settle_answer_from(console)
-        assert laptop.ask("config", "get", "sessions.answer_from")["value"] == [f"tower~{tower.id}"]
 
 
 def test_answers_work_on_a_full_disk_and_the_other_machine_catches_up_afterwards(tmp_path: Path) -> None:

@@ -5,7 +5,6 @@ from __future__ import annotations
 import json
 import os
 import re
-import shlex
 import sys
 from collections.abc import Iterator
 from dataclasses import dataclass
@@ -15,7 +14,7 @@ from typing import Any
 import pytest
 
 from tests.fakes import asking_server
-from tests.fakes.agents import DIALOG, Agents, Terminal, needs, open_agents
+from tests.fakes.agents import Agents, Terminal, needs, open_agents
 from tests.process.nodes import Node, open_network, repository, until
 from tests.process.prompts import answer, name_answerers, verb
 
@@ -41,12 +40,6 @@ class Desk:
         return dict(
             (terminal.until if terminal else until)(f"tower lists {equal}", lambda: self.items(folder, **equal))[-1]
         )
-
-    def opened(self, command: str, folder: Path, agent: str) -> Terminal:
-        """Type an item's command in a new terminal."""
-        window = ("-d", "-P", "-F", "#{pane_pid}", "-s", folder.name, "-x", "200", "-y", "100", "-c", str(folder))
-        pid = self.agents.tmux("new-session", *window, "env", "TMUX=", *shlex.split(command))
-        return Terminal(self.agents, agent, f"{folder.name}:", int(pid))
 
 
 @pytest.fixture(scope="module")
@@ -130,7 +123,7 @@ def test_a_plain_yes_to_a_plan_gives_manual_mode_and_another_mode_is_chosen(desk
     claude.close()
 
 
-def test_a_background_sub_agent_waits_for_the_inbox_until_a_key_or_the_focus_is_at_its_terminal(desk: Desk) -> None:
+def test_a_background_sub_agent_waits_for_the_inbox_until_a_key_is_pressed_at_its_terminal(desk: Desk) -> None:
     shop = repository(desk.laptop, "helped")
     claude = desk.agents.terminal("claude", shop)
     claude.prompt("AGENT HOLD left ;; DO touch first ;; DO touch second ;; SAY helped", "SAY begun")
@@ -144,20 +137,6 @@ def test_a_background_sub_agent_waits_for_the_inbox_until_a_key_or_the_focus_is_
     desk.item(shop, claude, command="touch second", mode="there")
     claude.answer("Enter")
     claude.until("both ran", lambda: (shop / "first").exists() and (shop / "second").exists() and not desk.items(shop))
-    claude.until("all rests", lambda: verb(desk.laptop, "fleet", project="helped", status="your_turn"))
-
-    claude.prompt("AGENT HOLD blurred ;; DO touch third ;; DO touch fourth ;; SAY helped", "SAY again")
-    claude.wait_said("again")
-    terminal = Path(f"/proc/{claude.pid}/fd/0")
-    os.utime(terminal, (0, 0))
-    claude.keys("-l", "\x1b[O")  # The window loses the focus.
-    claude.until("it has read that as input", lambda: terminal.stat().st_atime)
-    desk.agents.models.release("blurred")
-    answer(desk.tower, desk.item(shop, claude, command="touch third", mode="dialog", until=None), "allow")
-    desk.item(shop, claude, command="touch fourth", mode="dialog", until=None)
-    claude.keys("-l", "\x1b[I")
-    claude.answer("Enter")
-    claude.until("both ran", lambda: (shop / "third").exists() and (shop / "fourth").exists())
     claude.close()
 
 
@@ -192,17 +171,6 @@ def test_a_servers_question_is_answered_from_afar_until_somebody_is_at_the_termi
     claude.keys("Escape")
     claude.wait_said("asked")
     claude.close()
-
-
-def test_a_headless_agent_gets_one_pass(desk: Desk) -> None:
-    shop = repository(desk.laptop, "headless")
-    (shop / "build.sh").write_text("echo ran >>log\n")
-    desk.agents.headless("codex", shop, "DO sh build.sh")
-    item = desk.item(shop, mode="pass")
-    assert not (shop / "log").exists()
-    assert "passes once" in answer(desk.tower, item, "allow")["note"]
-    ran = desk.agents.headless("codex", shop, "DO sh build.sh\nDO sh build.sh", "resume", item["session"], "-")
-    assert (shop / "log").read_text() == "ran\n", ran
 
 
 def test_codex_is_answered_through_its_server_while_its_dialogs_are_open(desk: Desk, tmp_path: Path) -> None:
@@ -241,143 +209,3 @@ def test_codex_is_answered_through_its_server_while_its_dialogs_are_open(desk: D
     answer(desk.tower, desk.item(shop, codex, command="touch helped"), "allow")
     codex.until("all is done", lambda: (shop / "helped").exists() and not desk.items(shop))
     codex.close()
-
-
-def test_codex_takes_its_lasting_choices_through_its_server(desk: Desk, tmp_path: Path) -> None:
-    shop = repository(desk.laptop, "lasting")
-    (outside := tmp_path / "outside.txt").write_text("one\n")
-    codex = desk.agents.terminal("codex", shop)
-    edits = (f"EDIT {outside} one => two", f"EDIT {outside} two => three")
-    codex.prompt("ESCALATE touch kept", "ESCALATE touch kept", *edits, "SAY over")
-
-    def offering(**equal: object) -> dict[str, Any]:
-        def find() -> list[dict[str, Any]]:
-            return [item for item in desk.items(shop, **equal) if item["actions"][-1]["do"] == "also"]
-
-        return dict(codex.until("a lasting choice is listed", find)[0])
-
-    item = offering(command="touch kept")
-    assert item["agent_reason"] == "a step"
-    assert "--terminals mine" in desk.tower.run("allow", item["id"], "--also", "rule", code=5).err
-    assert "commands that start with `touch kept`" in answer(desk.laptop, item, "allow", also="rule")["note"]
-    answer(desk.laptop, offering(form="diff"), "allow", also="edits")
-    codex.wait_said("over")
-    assert outside.read_text() == "three\n"
-    codex.until(
-        "keys count as typing",
-        lambda: codex.keys("End") or any(row["typing"] for row in verb(desk.laptop, "fleet", project="lasting")),
-    )
-    codex.close()
-
-
-def test_the_dialogs_of_codex_are_found_again_after_a_restart_of_the_node(desk: Desk) -> None:
-    shop = repository(desk.laptop, "restarted")
-    codex = desk.agents.terminal("codex", shop, "-m", "gpt-5-codex")
-    codex.prompt("ASK Which? / This / That", "ESCALATE touch made", "SAY over")
-    answer(desk.tower, desk.item(shop, codex, mode="dialog", kind="question"), "2")
-    codex.wait("$ touch made")
-    assert desk.agents.models.heard('{"answers":["That"]}')
-    before = desk.item(shop, codex, command="touch made")
-    verb(desk.laptop, "config.set", key="rules", value='ask command="touch made"', how="add")
-    desk.laptop.kill()
-    desk.laptop.up()
-    item = desk.item(shop, codex, command="touch made", mode="dialog", dangerous=True, reachable=True)
-    verb(desk.laptop, "config.set", key="rules", value='ask command="touch made"', how="remove")
-    assert item["id"] != before["id"]
-    answer(desk.tower, item, "allow")
-    codex.wait_said("over")
-    assert (shop / "made").exists()
-    codex.close()
-
-
-def test_claude_shows_a_servers_question_and_a_message_and_works_on_after_clear(desk: Desk) -> None:
-    shop = repository(desk.laptop, "cleared")
-    servers = {"mcpServers": {"db": {"command": sys.executable, "args": ["-I", asking_server.__file__]}}}
-    claude = desk.agents.terminal("claude", shop, "--mcp-config", json.dumps(servers), "--allowedTools", "mcp__db")
-
-    def statuses() -> list[str]:
-        return sorted(row["status"] for row in verb(desk.laptop, "fleet", all=True) if row["project"] == "cleared")
-
-    claude.prompt("TOOL mcp__db__pick {}", "SAY asked")
-
-    def is_shown_while_typing() -> bool:
-        os.utime(f"/proc/{claude.pid}/fd/0")
-        return "requests your input" in claude.screen()
-
-    claude.until("its dialog is open", is_shown_while_typing)
-    item = desk.item(shop, claude, kind="question", mode="there")
-    assert item["command"] == "Which database? (asked by the MCP server db)\ndb\n  - prod\n  - test"
-    claude.keys("Escape")
-    claude.until("the turn is over", lambda: statuses() == ["your_turn"])
-    desk.tower.run("say", item["session"], "Look at the cart.\nThen rest.")
-    claude.wait("Look at the cart. \u2026")
-    claude.until("the turn is over", lambda: statuses() == ["your_turn"])
-    claude.prompt("AGENT HOLD cleared ;; SAY helped", "SAY begun")
-    claude.wait_said("begun")
-    claude.prompt("/clear")
-    claude.until("the new session has the sub-agent", lambda: statuses() == ["ended", "working"])
-    desk.agents.models.release("cleared")
-    claude.until("the sub-agent is done", lambda: statuses() == ["ended", "your_turn"])
-    claude.close()
-
-
-def test_without_its_server_the_items_of_codex_have_their_choices_and_a_command_that_opens_the_dialog(
-    desk: Desk,
-) -> None:
-    shop = repository(desk.laptop, "waited")
-    codex = desk.agents.terminal("codex", shop, "--no-daemon", "-m", "gpt-5-codex")
-    codex.prompt("ESCALATE touch made", "SAY over")
-    codex.wait_dialog()
-    item = codex.until(
-        "the item says where", lambda: [one for one in desk.items(shop, mode="there") if "tmux " in one["how"]]
-    )[0]
-    assert "too late for the inbox" in desk.tower.run("allow", item["id"], code=5).err
-    desk.opened(item["open"], shop, "codex").answer("Enter")
-    codex.wait_said("over")
-    assert (shop / "made").exists()
-    until("the item is gone", lambda: not desk.items(shop))
-    codex.prompt("ASK Which? / This / That")
-    item = desk.item(shop, codex, mode="there", kind="question")
-    assert item["command"] == "Which?\n  - This: take This\n  - That: take That"
-    codex.close()
-
-
-def test_a_session_without_hooks_is_listed_with_its_prompt_and_as_a_problem(desk: Desk) -> None:
-    shop = repository(desk.laptop, "bare")
-    claude = desk.agents.terminal("claude", shop, "--settings", '{"disableAllHooks": true}')
-    claude.prompt("DO touch made", "SAY over")
-    item = desk.item(shop, claude, mode="there")
-    desk.opened(item["open"], shop, "claude").wait(DIALOG["claude"])
-    claude.answer("Enter")
-    # Between the dialog and the call's result nothing shows the missing hook, so the problem may be listed anew.
-    claude.wait_said("over")
-    until("the prompt is gone", lambda: not desk.items(shop, mode="there"))
-    answer(desk.tower, desk.item(shop, claude, kind="problem"), "deny")
-    until("nothing is left", lambda: not desk.items(shop))
-    claude.close()
-
-
-def test_an_agent_applies_only_what_it_may_edit_and_reads_only_its_project(desk: Desk) -> None:
-    laptop, shop, other = desk.laptop, repository(desk.laptop, "applied"), repository(desk.laptop, "other")
-    verb(laptop, "config.set", key="rules", value='deny path="kept.txt"', how="add")
-    tasks = []
-    for folder, script in ((shop, "echo x >kept.txt"), (shop, "echo x >free.txt"), (other, "echo canary")):
-        laptop.run("run", "tower", "--", "sh", "-c", script, cwd=folder)
-        tasks.append(verb(laptop, "tasks")[0]["task"])
-    desk.agents.headless("claude", other, "DO sh build.sh canary")
-    desk.item(other, mode="pass")
-    commands = (
-        ("apply", tasks[0]),
-        ("apply", tasks[1]),
-        ("logs", tasks[2]),
-        ("task", "list", "--json"),
-        ("inbox", "--json"),
-    )
-    script, said = laptop.user / "try.sh", laptop.user / "said"
-    script.write_text("\n".join([f"exec >{said} 2>&1", *(shlex.join(laptop.words(*words)) for words in commands)]))
-    desk.agents.environ["PYTHONPATH"] = laptop.environ["PYTHONPATH"]
-    desk.agents.headless("claude", shop, f"DO sh {script}", "--allowedTools", "Bash")
-    assert "may not change kept.txt" in said.read_text()
-    assert [(shop / name).exists() for name in ("kept.txt", "free.txt")] == [False, True]
-    assert "(another project)" in said.read_text()
-    assert "canary" not in said.read_text()

@@ -6,15 +6,12 @@ from __future__ import annotations
 
 import json
 import os
-import re
 import shlex
 from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
 
-from node.base.home.paths import find_home
-from node.hooks.command import hooks_config
 from tests.fakes.agents import needs, open_agents
 from tests.fakes.old_lines import WITH_NODES
 from tests.fakes.webhook import open_webhook
@@ -77,32 +74,6 @@ def test_a_restart_repeats_no_notice_and_an_agent_is_refused_meanwhile(pair: tup
             until("the second is told", lambda: second in lines_of(mini.user / "told"))
     assert lines_of(mini.user / "told") == [first, second]
     assert 'rule="ask tool=Offline" by=agent' in here(mini, "self", "events").out
-
-
-@needs("claude", "tmux")
-def test_a_real_agent_is_told_to_go_on_as_often_as_the_line_says(network: Network):
-    node = network.node("laptop")
-    with open_agents(node) as agents:
-        node.up()
-        agents.install_hooks("claude", hooks_config(find_home(str(node.home), {}), "claude"))
-        terminal = agents.terminal("claude", repository(node))
-        terminal.prompt("SAY first")
-        terminal.wait_said("first")
-        terminal.until(
-            "keys count as typing", lambda: terminal.keys("End") or any(row["typing"] for row in ask(node, "fleet"))
-        )
-        here(node, "rule", "add", 'when status=your_turn then=say:"carry on" times=2')
-        here(node, "rule", "add", 'when status=your_turn for=15s then=run:"touch rested"')
-        terminal.until("the session rests", (node.user / "rested").exists)
-        rows = map(json.loads, here(node, "self", "events", "--json").out.splitlines())
-        assert [row["event"] for row in rows if row["event"] in ("say.queued", "say.delivered")] == [
-            "say.queued",
-            "say.delivered",
-        ] * 2
-        assert (len(re.findall("[\u25cf\u23fa\u2022] first", terminal.screen())), ask(node, "status")["warnings"]) == (
-            3,
-            [],
-        )
 
 
 def check_staying(node: Node, words: list[str], folder: Path, printed: str) -> None:

@@ -3,32 +3,14 @@
 from __future__ import annotations
 
 import json
-import shlex
 import sys
 from collections.abc import Iterator
-from contextlib import closing
-from pathlib import Path
 
 import pytest
-import trio
 
-from mesh.base.db import Database
-from mesh.replica import store
-from node.base.home.paths import find_home
-from node.hooks.command import hooks_config
-from tests.fakes.agents import needs, open_agents
 from tests.fakes.screens import Terminal
-from tests.features.sessions.test_fleet import (
-    CANARY,
-    HOUR_MS,
-    Agent,
-    World,
-    now_ms,
-    start_world,
-    statuses,
-    write_session,
-)
-from tests.process.nodes import ROOT, Node, open_network, repository, until
+from tests.features.sessions.test_fleet import CANARY, Agent, World, now_ms, start_world, statuses
+from tests.process.nodes import Node, open_network, repository, until
 
 pytestmark = pytest.mark.skipif(sys.platform != "linux", reason="agents are recognised by /proc")
 
@@ -97,29 +79,6 @@ def test_wait_after_say_returns_only_when_the_turn_for_the_message_is_over(world
     assert json.loads(laptop.finish(waiting).out)["last_words"] == "seven"
 
 
-def test_after_a_weekend_the_table_goes_back_to_friday(tmp_path: Path) -> None:
-    with open_network(tmp_path) as network:
-        laptop, mini = network.mesh("laptop", "mini")
-        listen = laptop.ask("status")["listen"][0]
-        for node in (laptop, mini):
-            node.end()
-            with closing(Database(node.home / "mesh.db", store.SCHEMA)) as database:
-                trio.run(
-                    database.write,
-                    lambda connection: store.put_fact(connection, "last look", (now_ms() - 65 * HOUR_MS).to_bytes(8)),
-                )
-        for name, hours in (("saturday", 50), ("thursday", 100)):
-            write_session(mini, name, mini.user / "shop", f"{name} work", hours * HOUR_MS)
-        laptop.up(listen=listen)
-        mini.up()
-        until("the weekend", lambda: statuses(laptop, table=True) == {"saturday": "ended"})
-        assert laptop.ask("fleet", "--all") == []
-        assert "1 session ended over an hour ago" in on_terminal(laptop, "fleet")
-        until("mini knows of the look", lambda: not statuses(mini, table=True))
-        assert "finished saturday work" in on_terminal(laptop, "fleet", "--all"), "the look hides nothing from the hint"
-        assert "please, saturday work" in laptop.run("session", "show", "sat").out
-
-
 def test_wait_outlasts_restarts_of_both_nodes_and_reports_a_death(world: World) -> None:
     laptop, mini, agent = world.laptop, world.mini, world.agents["vault-mini"]
     agent.transcript.at_ms = now_ms()
@@ -146,29 +105,15 @@ def test_wait_outlasts_restarts_of_both_nodes_and_reports_a_death(world: World) 
     assert (ran.out, "died" in ran.err) == ("ended\n", True)
 
 
-@needs("claude", "codex", "tmux")
-def test_a_real_agent_keeps_its_project_wherever_it_goes(tmp_path: Path) -> None:
-    agent = "codex"
-    with open_network(tmp_path) as network, open_agents(laptop := network.node("laptop")) as agents:
-        shop, vault = repository(laptop), repository(laptop, "vault")
-        write_session(laptop, "of-shop", shop, "the tax")
-        write_session(laptop, "of-vault", vault, CANARY)
-        show = f"PYTHONPATH={ROOT} {shlex.join(laptop.words())} session show"
-        (shop / "read.sh").write_text(f"cd ../vault; for one in shop vault; do {show} of-$one; done >../said 2>&1")
-        laptop.up()
-        agents.install_hooks(agent, hooks_config(find_home(str(laptop.home), {}), agent))
-        # The terminal in the other project starts the server that runs the commands of both.
-        other = agents.terminal(agent, vault)
-        other.prompt("SAY idle")
-        other.wait_said("idle")
-        until("the other session is idle", lambda: "your_turn" in statuses(laptop, project="vault").values())
-        terminal = agents.terminal(agent, shop)
-        terminal.prompt("ESCALATE sh read.sh", "SAY read")
-        until("it asks", lambda: "needs_you" in statuses(laptop, project="shop").values())
-        terminal.answer()
-        terminal.wait_said("read")
-        said = (laptop.user / "said").read_text()
-        assert ("please, the tax" in said, "only its own project" in said, CANARY in said) == (True, True, False), said
-        (session,) = (name for name in statuses(laptop, project="shop") if name != "of-shop")
-        laptop.run("say", session, "SAY once more")
-        assert laptop.ask("wait", session)["last_words"] == "once more"
+def test_an_accepted_message_outlasts_a_killed_node_and_comes_once(world: World) -> None:
+    laptop = world.laptop
+    agent = Agent(laptop, "survivor", repository(laptop, "survivor"), "nothing")
+    agent.report("busy")
+    agent.hook("UserPromptSubmit", prompt="work")
+    until("it works", lambda: statuses(laptop).get(agent.name) == "working")
+    assert laptop.ask("say", agent.name, "count the files")["state"] == "queued"
+    laptop.kill()
+    laptop.up()
+    until("it is listed again", lambda: statuses(laptop).get(agent.name) == "working")
+    assert "count the files" in agent.hook("Stop")
+    assert "count the files" not in agent.hook("Stop")

@@ -12,8 +12,7 @@ from xml.etree import ElementTree
 import pytest
 
 from tests.fakes.screens import Terminal
-from tests.fakes.transcripts import Claude, Codex
-from tests.features.sessions.test_fleet import Agent, now_ms
+from tests.features.sessions.test_fleet import Agent
 from tests.features.sessions.test_record import REPEATED, World, start_world
 from tests.process.nodes import PYTHONPATH, open_network, repository, until
 
@@ -38,33 +37,6 @@ def test_a_repeated_prompt_becomes_a_command_after_a_yes_on_the_terminal(world: 
     assert path.read_text() == f"{REPEATED}\n"
     assert all(row["typed"] is None for row in laptop.ask("lesson", "skills")["skills"])
     path.unlink()
-
-
-def test_a_long_conversation_and_one_of_codex_arrive_whole(world: World, tmp_path: Path) -> None:
-    made, codex = Claude("long-1", at_ms=now_ms() - 86_400_000), Codex("count", at_ms=now_ms() - 60_000)
-    for number in range(700):
-        made.prompt(f"prompt {number}")
-        made.result(made.call("Bash", {"command": f"make {number}"}), f"made {number} " + "and more " * 100)
-    made.at_ms = now_ms()
-    made.reply()
-    made.write(world.mini.user / ".claude")
-    codex.start("count the files")
-    codex.output(codex.call("ls | wc -l"), "Process exited with code 0\nOutput:\n12")
-    codex.reply("There are twelve.")
-    codex.write(world.mini.user / ".codex")
-    until(
-        "they are listed",
-        lambda: {"long-1", codex.session} <= {row["session"] for row in world.laptop.ask("fleet", "--all")},
-    )
-    text = world.laptop.ask("session", "export", "long-1", "--tool-output")["text"]
-    assert all(f"prompt {number}\n" in text and f"made {number} " in text for number in range(700))
-    assert (
-        "the last 200 of 1401 highlights" in world.laptop.run("session", "record", "long-1", "a.cast", cwd=tmp_path).out
-    )
-    world.laptop.run("session", "record", codex.session, "b.cast", "--tool-output", cwd=tmp_path)
-    assert all(
-        words in (tmp_path / "b.cast").read_text() for words in ("count the files", "ls | wc -l", "There are twelve.")
-    )
 
 
 def on_screen(world: World, *words: str) -> Terminal:

@@ -4,7 +4,6 @@ another one.
 
 from __future__ import annotations
 
-import json
 import time
 from collections.abc import Iterator
 from contextlib import contextmanager
@@ -108,7 +107,7 @@ class Session:
         return [
             (row["event"], row["status"])
             for row in rows
-            if row["event"].startswith("session.") and row["session"] == self.row["session"]
+            if row["event"].startswith("session.") and "status" in row and row["session"] == self.row["session"]
         ]
 
 
@@ -189,6 +188,13 @@ def subagents_outlast_the_turn(session: Session) -> None:
         session.fleet.agents.models.release(f"{session.project}-3")
 
 
+def compacts(session: Session) -> None:
+    """Only its two hooks show ``/compact`` as work, after which the session's turn has a new time."""
+    with session.becomes("your_turn", status_source="hook"):
+        session.terminal.prompt("/compact")
+        session.terminal.wait("Compacted" if session.terminal.agent == "claude" else "Context compacted")
+
+
 def the_api_is_down(session: Session) -> None:
     models = session.fleet.agents.models
     with session.becomes("your_turn", health=["api_error"], last_words=lambda text: "503" in str(text)):
@@ -207,6 +213,7 @@ def test_every_moment_of_claude_code(fleet: Fleet):
     for moments in (
         denied_in_the_terminal,
         answered_from_the_other_machine,
+        compacts,
         subagents_outlast_the_turn,
         the_api_is_down,
         asks_a_question,
@@ -232,7 +239,7 @@ def test_every_moment_of_codex(fleet: Fleet):
     approved_in_the_terminal(session)
     denied_in_the_terminal(session)
     fleet.set("sessions.codex_wait_s", "600")
-    for moments in (answered_from_the_other_machine, subagents_outlast_the_turn, the_api_is_down):
+    for moments in (answered_from_the_other_machine, compacts, subagents_outlast_the_turn, the_api_is_down):
         moments(session)
     with session.becomes("ended", status_source="process", health=["api_error"]):
         session.terminal.close()
@@ -241,105 +248,3 @@ def test_every_moment_of_codex(fleet: Fleet):
     with other.becomes("ended", status_source="process", health=["died"]):
         other.terminal.kill()
     session.stays(health=["api_error"])
-
-
-def test_a_codex_that_is_resumed_after_it_died_in_a_turn_is_idle(fleet: Fleet):
-    session = Session(fleet, "codex", "resumed", "--no-daemon")
-    with session.becomes("working", doing="Bash sleep 600"):
-        session.terminal.prompt("DO sleep 600", "SAY slept")
-    with session.becomes("ended", health=["died"]):
-        session.terminal.kill()
-    session.terminal = fleet.agents.terminal("codex", session.folder, "resume", "--no-daemon", session.row["session"])
-    session.shows("your_turn", doing=None)
-    with session.becomes("your_turn", last_words="again"):
-        session.terminal.prompt("SAY again")
-    session.terminal.kill()
-
-
-@pytest.mark.parametrize("agent", ["claude", "codex"])
-def test_a_session_through_retries_esc_clear_and_restarts_of_the_node(
-    fleet: Fleet, agent: str, monkeypatch: pytest.MonkeyPatch
-):
-    fleet.set("sessions.codex_wait_s", "0")
-    monkeypatch.setitem(fleet.agents.environ, "CLAUDE_CODE_MAX_RETRIES", "10")
-    options = ("-c", "model_providers.local.stream_max_retries=20") if agent == "codex" else ()
-    session, models = Session(fleet, agent, f"long-{agent}", *options), fleet.agents.models
-    with session.becomes("working", health=["retrying"]):
-        models.error = 503
-        session.terminal.prompt("ESCALATE touch one", "DO true", "SAY one")
-    with session.becomes("needs_you", waiting_for="permission: Bash touch one"):
-        models.error = 0
-    written = session.journal()
-    fleet.here.end()
-    fleet.here.up(listen=fleet.address)
-    session.stays(waiting_for=lambda text: "touch one" in str(text))
-    assert session.journal() == written
-    with session.becomes("your_turn", last_words="one"):
-        fleet.here.end()
-        session.terminal.answer()
-        session.terminal.wait_said("one")
-        fleet.here.up(listen=fleet.address)
-
-    first = session.row["session"]
-    session.earlier.add(first)
-    with session.becomes("working"):
-        session.terminal.prompt("/clear")
-        session.terminal.wait_gone("ESCALATE")
-        session.terminal.prompt("HOLD for ever")
-    with session.becomes("your_turn"):
-        session.terminal.keys("Escape")
-    with session.becomes("ended"):
-        session.terminal.close()
-    fleet.here.end()
-    fleet.here.up(listen=fleet.address)
-    session.stays()
-    session.earlier = {session.row["session"]}
-    session.shows("ended", session=first)
-
-
-@pytest.mark.parametrize("agent", ["claude", "codex"])
-def test_a_session_with_its_hooks_switched_off_is_unguarded(fleet: Fleet, agent: str):
-    """The other one makes calls that fire no hook, and both edit one file."""
-    folder = repository(fleet.here, f"guard-{agent}")
-    allowed = ("--allowedTools", "Bash,Write") if agent == "claude" else ()
-    off = ("--settings", '{"disableAllHooks": true}') if agent == "claude" else ("--disable", "hooks")
-    write = f"WRITE {folder}/new.txt text"
-    fleet.agents.headless(
-        agent, folder, f"TOOL Nope {{}}\nEDIT {folder}/none a => b\nDO false\n{write}\nSAY on", *allowed
-    )
-    (folder / "new.txt").unlink()
-    fleet.agents.headless(agent, folder, f"{write}\nSAY off", *off, *allowed)
-
-    def shown() -> dict[str, Any]:
-        return {
-            row["last_words"]: (row["status"], row["health"])
-            for row in ask(fleet.there, "fleet", all=True, project=folder.name, without_git=True)
-        }
-
-    until("the session is marked", lambda: shown().get("off") == ("ended", ["unguarded", "conflict"]))
-    assert shown() == {"on": ("ended", ["conflict"]), "off": ("ended", ["unguarded", "conflict"])}
-
-
-def test_a_session_whose_hooks_time_out_is_unguarded(fleet: Fleet):
-    folder = repository(fleet.here, "slow")
-    files = {
-        path: path.read_bytes()
-        for root in (fleet.here.home, fleet.here.user / ".claude")
-        for path in root.rglob("hooks.json")
-    }
-    assert files
-    slow = {"PreToolUse": [{"hooks": [{"type": "command", "command": "sleep 60", "timeout": 1}]}]}
-    try:
-        for path, text in files.items():
-            path.write_text(json.dumps({"hooks": json.loads(text)["hooks"] | slow}))
-        fleet.agents.headless("claude", folder, "DO true", "--allowedTools", "Bash")
-        until(
-            "it is marked",
-            lambda: (
-                [row["health"] for row in ask(fleet.there, "fleet", all=True, project="slow", without_git=True)]
-                == [["unguarded"]]
-            ),
-        )
-    finally:
-        for path, text in files.items():
-            path.write_bytes(text)

@@ -4,6 +4,7 @@ import pytest
 
 from node.base.agents.pricing import PRICES
 from node.base.agents.transcript import ProcessNote
+from node.hooks.event import HookEvent
 from node.sessions.status.conflicts_and_unguarded import FileEdit
 from node.sessions.status.session_list import HOUR_MS, KEPT_MAX, Listing
 from node.sessions.status.status_rules import UNKNOWN_MS, Life
@@ -137,3 +138,13 @@ def test_a_resting_session_shows_a_change_in_the_next_update(change):
     }[change]()
     assert listing.update(places, now_ms)
     assert not listing.resting
+
+
+@pytest.mark.parametrize(("agent", "goes_on"), [("codex", True), ("claude", False)])
+def test_only_codex_is_loaded_again_after_its_end_without_a_hook(agent, goes_on):
+    stored = StoredSession(agent, "s", replace(SEEN, last_ms=NOW), (), NOW, 0, 0, False)
+    listing, _ = made(stored)
+    listing.observe(HookEvent(agent, "SessionEnd", "s", NOW + 1))
+    assert listing.evidence((agent, "s")).hooks.ended_ms == NOW + 1
+    listing.keep(StoredSession(agent, "s", replace(SEEN, last_ms=NOW + 5), (), NOW + 5, 0, 0, False))
+    assert (listing.evidence((agent, "s")).hooks.ended_ms is None) == goes_on
