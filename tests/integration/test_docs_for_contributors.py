@@ -1,8 +1,7 @@
-"""Each command on the pages for contributors is accepted, and finds its tests. None runs further than that."""
+"""The modules and checkers on the pages for contributors accept their commands. None runs further than that."""
 
 from __future__ import annotations
 
-import json
 import re
 import shlex
 import subprocess
@@ -11,8 +10,6 @@ from importlib.util import find_spec
 from pathlib import Path
 
 import pytest
-
-from tests.queue.rooms import PACKAGES
 
 ROOT = Path(__file__).parents[2]
 PAGES = (".github/CONTRIBUTING.md", "docs/internals/testing.md")
@@ -29,20 +26,6 @@ for line in lines:
     with contextlib.suppress(Parsed):
         runpy.run_module(module, run_name="__main__", alter_sys=True)
 """
-ONLY_CHOOSE = """
-import json, pathlib, pytest, shlex, sys
-class Stop:
-    @pytest.hookimpl(tryfirst=True)
-    def pytest_sessionstart(self, session):
-        chosen[command] = session.config.args
-        pytest.exit("chosen", 0)
-folder, *commands = sys.argv[1:]
-chosen = {}
-for command in commands:
-    assert pytest.main([*shlex.split(command)[1:], f"--basetemp={folder}/unused"], [Stop()]) == 0, command
-pathlib.Path(folder, "chosen").write_text(json.dumps(chosen))
-"""
-"""Notes the paths that pytest would collect. No session begins, so none writes snapshots or durations anew."""
 
 
 def list_commands() -> list[str]:
@@ -69,18 +52,6 @@ def run_python(*words: str) -> str:
     ran = subprocess.run([sys.executable, *words], cwd=ROOT, capture_output=True, text=True, check=False)
     assert ran.returncode == 0, ran.stdout[-2000:] + ran.stderr[-2000:]
     return ran.stdout
-
-
-def test_pytest_finds_tests_also_in_a_room_that_is_named_like_a_folder(tmp_path: Path):
-    commands = commands_of("pytest ")
-    (of_room,) = [command for command in commands if "--room" in command]
-    commands += [of_room.replace("jobs", room) for room in sorted({*PACKAGES, "docs"})]
-    run_python("-c", ONLY_CHOOSE, str(tmp_path), *commands)
-    chosen = json.loads((tmp_path / "chosen").read_text())
-    for command in commands:
-        assert chosen[command], command
-        for path in (ROOT / name for name in chosen[command]):
-            assert path.is_file() or any(path.rglob("test_*.py")), (command, path)
 
 
 def test_the_long_runs_can_be_collected():

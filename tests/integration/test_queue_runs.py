@@ -90,13 +90,10 @@ def collected(*flags: str) -> set[str]:
     return {line for line in subprocess.check_output(command, cwd=ROOT, text=True).splitlines() if "::" in line}
 
 
-def test_a_room_s_quick_run_has_all_its_unit_tests_and_the_rest_has_the_others():
-    quick, rest, everything = (collected("--room=undo", *flags) for flags in ((), ("--full", "--rest"), ("--full",)))
-    assert (quick | rest, quick & rest) == (everything, set())
-    assert quick == {test for test in everything if test.startswith("tests/unit/")}
-
-
-def test_of_the_unit_tests_only_the_recorded_ones_are_left_to_the_rest():
-    rest = collected("--full", "--rest", "tests/unit/node/undo")
+def test_a_room_s_quick_run_has_all_its_unit_tests_and_else_the_recorded_ones_are_left_to_the_rest():
+    everything, rest = (collected(*flags, "tests/unit/node/undo") for flags in ((), ("--full", "--rest")))
     assert rest
-    assert rest == collected("tests/unit/node/undo") & read_slow_tests(ROOT)
+    assert rest == everything & read_slow_tests(ROOT)
+    of_room = collected("--room=undo")
+    assert everything <= of_room
+    assert all(test.startswith("tests/unit/") for test in of_room)

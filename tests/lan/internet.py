@@ -29,7 +29,7 @@ from tests.process.terminals import ask
 PORT = 9847
 BACKBONE = "backbone"
 HURRIED = (str(Path(__file__).with_name("hurried.py")),)
-"""As ``through`` of a node, this shortens its waits for people."""
+"""As ``through`` of a node, this shortens its wait before a push."""
 FORKED_SCRIPTS.update(HURRIED)
 _ROUTER = """
 table ip router {

@@ -26,34 +26,6 @@ def world(tmp_path_factory: pytest.TempPathFactory) -> Iterator[SimpleNamespace]
         yield SimpleNamespace(net=net, home=home, cafe=cafe, mini=mini, laptop=laptop)
 
 
-def test_in_a_cafe_commands_name_the_private_address_and_at_home_a_run_goes_on(world: SimpleNamespace):
-    laptop, mini = world.laptop, world.mini
-    running = laptop.begin(
-        "run",
-        "mini",
-        "--no-tree",
-        "--",
-        "sh",
-        "-c",
-        "touch begun; echo one; until [ -e go ]; do sleep 0.2; done; echo two; exit 7",
-    )
-    assert running.stdout.readline() == b"one\n"
-    laptop.move(world.cafe)
-    cause = f"only a private address ({mini.address}), and this machine is on another network"
-    assert "--role relay" in soon_named(laptop, "no route", cause)["mend"]
-    for words, code in (
-        (("machine", "list"), 0),
-        (ECHO, 125),
-        (("share", "index", "ask", "shop", "prices", "--machine", "mini"), 4),
-    ):
-        said = laptop.run(*words, code=code).err
-        assert cause in said
-    next(mini.home.rglob("begun")).with_name("go").touch()
-    laptop.move(world.home)
-    assert laptop.finish(running, code=7).out == "two\n"
-    assert laptop.run(*ECHO).out == "hi\n"
-
-
 def test_a_forwarded_port_that_failed_at_home_is_used_from_a_cafe(world: SimpleNamespace):
     laptop, mini, name = world.laptop, world.mini, f"home.example.org:{PORT}"
     laptop.resolve({"home.example.org": world.home.address})

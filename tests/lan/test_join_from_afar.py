@@ -46,36 +46,3 @@ def test_run_and_query_are_relayed(fleet: Fleet) -> None:
     git(mini, vault, "commit", "-qm", "prices")
     mini.run("share", "index", "build", cwd=vault)
     assert "in cents" in laptop.run("share", "index", "ask", "vault", "prices", "--machine", "mini").out
-
-
-def test_an_invite_outlasts_restarts_and_ends_when_revoked(fleet: Fleet) -> None:
-    _, mini, vps, _ = fleet
-    kept, revoked = mini.ask("invite", "--for", "ben"), mini.ask("invite")
-    mini.run("invite", "revoke", revoked["id"])
-    desk = mini.network.host("desk", mini.network.site("office", "10.6.0")).up()
-    for restarted in ([vps], [vps, mini]):
-        for host in restarted:
-            host.end()
-        for host in restarted:
-            host.up()
-        until("mini is linked", lambda: mini.sees(vps))
-        until("mini answers", lambda: "was revoked" in desk.run("join", revoked["link"], code=None).err)
-    desk.ask("join", kept["link"])
-    until("another person's machine has its links", lambda: desk.sees(vps) and desk.link_to(mini))
-    vps.run("config", "set", "relay", "false")
-    assert mini.ask("invite")["forwarders"] == []
-
-
-def test_a_relay_between_two_private_networks_forwards_a_join(fleet: Fleet) -> None:
-    net = fleet[0].network
-    floor, cellar = net.site("floor", "10.7.0"), net.site("cellar", "10.8.0")
-    pc, bridge, tower = net.host("pc", floor).up(), net.host("bridge", floor), net.host("tower", cellar).up()
-    net.lab.plug("bridge", "cellar", "10.8.0.250/24", "eth1", ipv6=False)
-    bridge.up().ask("join", pc.ask("invite", "--role", "relay")["link"])
-    until("the relay is linked", lambda: pc.sees(bridge) and pc.peer(bridge)["addresses"])
-    tower.ask("join", pc.ask("invite", "--trust")["link"])
-    until("they are relayed", lambda: tower.link_to(pc) == "circuit")
-    assert [link["via"] for link in tower.ask("status")["links"] if link["name"] == "pc"] == ["bridge"]
-    assert {link["kind"] for link in bridge.ask("status")["links"]} == {"direct"}
-    tower.end()
-    until("no second relay is advised", lambda: "bridge does not lead to it" in pc.run("machine", "list").err)

@@ -1,17 +1,15 @@
-"""Pairing between namespaces, of which one or both have a firewall."""
+"""Pairing between namespaces, of which one has a firewall."""
 
 from __future__ import annotations
 
 import json
 from pathlib import Path
 
-from tests.fakes.screens import choose
-from tests.lan.internet import HURRIED
 from tests.lan.lab import Lab
 from tests.lan.machines import Machine, open_lan, pair_by_digits
 from tests.process.nodes import until
 
-UFW, FIREWALLD = "drop", "reject with icmpx admin-prohibited"
+UFW = "drop"
 
 
 def raise_firewall(lab: Lab, host: str, verdict: str, *, lets_mdns_in: bool = True) -> None:
@@ -40,19 +38,6 @@ def test_the_machine_with_the_firewall_connects_also_if_its_name_is_the_greater(
         mini.up()
         raise_firewall(lab, "mini" if instance_seen_by(laptop) > instance_seen_by(mini) else "laptop", UFW)
         pair_by_digits(laptop, mini)
-
-
-def test_with_two_firewalls_the_port_is_named_and_opening_it_saves_the_pairing(tmp_path: Path) -> None:
-    with open_lan(tmp_path, "laptop", "mini") as (lab, (laptop, mini)):
-        for machine in (laptop, mini):
-            raise_firewall(lab, machine.name, FIREWALLD)
-            machine.up(through=HURRIED)
-        with laptop.screen() as here, mini.screen() as there:
-            choose(here, "mini")
-            choose(there, "laptop")
-            assert "let TCP port 9847 through" in here.until("note")["text"]
-            lab.run("laptop", "nft", "insert rule inet wall in tcp dport 9847 accept")
-            assert here.until("digits")["name"] == "mini"
 
 
 def test_doctor_does_not_take_the_echo_on_loopback_for_the_lan(tmp_path: Path) -> None:

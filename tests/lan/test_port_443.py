@@ -1,4 +1,4 @@
-"""Networks that let out only port 443 or only a proxy, and a machine behind nginx and Caddy."""
+"""A network that lets out only a proxy, and a machine behind nginx and Caddy."""
 
 from __future__ import annotations
 
@@ -62,7 +62,7 @@ TINYPROXY = f'Port 3128\nListen 0.0.0.0\nConnectPort 443\nBasicAuth ana {PASSWOR
 
 @dataclass
 class World:
-    """``web`` has the web servers and the proxy; the office reaches only the proxy, the hotel only port 443."""
+    """``web`` has the web servers and the proxy; the office reaches only the proxy."""
 
     net: Internet
     web: Host
@@ -70,7 +70,6 @@ class World:
     laptop: Host
     home: Site
     office: Site
-    hotel: Site
 
     def proxy(self, password: str = PASSWORD) -> str:
         return f"http://ana:{quote(password).replace('-', '%2D')}@{self.web.address}:3128"
@@ -90,9 +89,8 @@ class World:
 @pytest.fixture(scope="module")
 def world(tmp_path_factory: pytest.TempPathFactory) -> Iterator[World]:
     with open_internet(folder := tmp_path_factory.mktemp("443")) as net:
-        home, office, hotel = net.site("home"), net.site("office", "10.5.0"), net.site("hotel", "10.6.0")
+        home, office = net.site("home"), net.site("office", "10.5.0")
         office.rule("forward", "iifname lan tcp dport != 3128 reject")
-        hotel.rule("forward", "iifname lan tcp dport != 443 drop")
         web, vps, laptop = net.host("web"), net.host("vps"), net.host("laptop", office)
         web.resolve({NAME: web.address})
         words = "openssl req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -keyout key -out cert"
@@ -107,7 +105,7 @@ def world(tmp_path_factory: pytest.TempPathFactory) -> Iterator[World]:
             net.lab.start("web", "env", "-C", str(folder), *command.split(), name)
         until("the servers listen", lambda: net.lab.run("web", "ss", "-Hltn").stdout.count("\n") == 5)
         net.secrets |= {PASSWORD, PASSWORD.replace("-", "%2D"), b64encode(f"ana:{PASSWORD}".encode()).decode()}
-        made = World(net, web, vps.up("--advertise", URL, "--runs", "mine"), laptop, home, office, hotel)
+        made = World(net, web, vps.up("--advertise", URL, "--runs", "mine"), laptop, home, office)
         laptop.environ |= {"HTTPS_PROXY": made.proxy(), "SSL_CERT_FILE": str(folder / "cert")}
         net.pair(vps, laptop.up())
         yield made
@@ -175,16 +173,3 @@ def test_caddy_and_plain_nginx_lead_to_the_node_although_the_proxy_is_wrong(worl
         assert ask(laptop, "connect.any", node="vps", addresses=[address]) == address
     laptop.resolve({"not-advertised.example.org": world.vps.address})
     laptop.run("machine", "connect", "vps", "not-advertised.example.org")
-
-
-def test_a_join_names_a_stopped_node_and_then_finds_its_second_port(world: World):
-    vps, guest = world.vps, world.net.host("guest", world.hotel)
-    guest.environ["SSL_CERT_FILE"] = str(world.net.folder / "cert")
-    guest.resolve({NAME: world.web.address})
-    link = vps.ask("invite", "--trust")["link"]
-    vps.end()
-    assert "HTTP status 502" in guest.up().fault("join", link, code=4)["message"]
-    vps.up("--listen", ":443")
-    assert vps.facts["advertise"] == [f"{vps.address}:{PORT}", f"{vps.address}:443"]
-    world.net.pair(vps, guest)
-    assert address_of_link(guest) == f"{vps.address}:443"

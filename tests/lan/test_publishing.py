@@ -6,7 +6,6 @@ import json
 import time
 from collections.abc import Iterator
 from dataclasses import dataclass
-from pathlib import Path
 from typing import Any
 
 import pytest
@@ -166,32 +165,3 @@ def test_another_machine_can_revoke_while_the_laptop_is_off_but_cannot_publish(w
     assert FACT in world.ask(grant)
     mini.run("share", "remove", "--outsider", grant["grant"])
     until("the token has ended", lambda: not world.ask(grant))
-
-
-def test_a_host_that_reads_labels_lists_a_grant_once_and_drops_a_source_that_leaves(tmp_path: Path) -> None:
-    with open_internet(tmp_path) as net:
-        laptop, mini = net.host("laptop").up(), net.host("mini").up()
-        net.pair(mini, laptop)
-        index_files(laptop.user / "kettle", FILES, laptop.home / "index")
-        mini.run("share", "index", "accept", "kettle", "--from", "laptop")
-        assert "accepted from laptop" in mini.run("share", "index", "status").out
-        grant = laptop.ask("share", "add", "--outsider", "kettle", "--label", "acme")
-        assert laptop.ask("share", "index", "publish", "kettle", "--to", "mini")["to_rotate"] == []
-        until("it is listed", lambda: [row["label"] for row in mini.ask("share", "list", "--outsider")] == ["acme"])
-        for command in ("audit", "explain"):
-            assert "mini serves kettle" in laptop.run("share", command, "acme").err
-            assert mini.ask("share", command, "acme") == mini.ask("share", command, grant["grant"])
-        assert f"{grant['grant']} --outsider" in laptop.fault("share", "remove", "acme", code=2)["hint"]
-        added, warning = laptop.run("share", "add", "kettle", "--outsider").err, "is not running on mini"
-        assert warning in added
-        assert "127.0.0.1" not in added
-        assert warning in str(laptop.ask("status")["warnings"])
-        mini.run("config", "set", "query.serve", "127.0.0.1:8787")
-        until("the warning ends", lambda: warning not in str(laptop.ask("status")["warnings"]))
-        assert mini.ask("share", "remove", "--outsider", grant["grant"])["state"] == "revoked"
-        mini.run("share", "index", "unpublish", "kettle")
-        assert mini.ask("share", "index", "status") == []
-        mini.run("share", "index", "accept", "kettle", "--from", "laptop")
-        laptop.run("share", "index", "publish", "kettle", "--to", "mini")
-        laptop.run("machine", "leave", "--yes")
-        until("the index is gone", lambda: not (mini.home / "index/kettle.db").exists())

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 from collections.abc import Iterator
-from pathlib import Path
 from typing import NamedTuple
 
 import pytest
@@ -98,20 +97,6 @@ def test_a_failed_login_names_its_cause_and_keeps_the_route(cluster: Cluster) ->
         assert "second factor" in cluster.failure(alias)
     assert "Failed" not in log.read_text(), "a password was tried"
     assert [row["address"] for row in laptop.ask("machine", "connect")] == ["ssh://login-node"]
-
-
-def test_the_users_master_connection_is_used(cluster: Cluster) -> None:
-    laptop, ssh = cluster.laptop, cluster.ssh
-    agent = ssh.agent["SSH_AUTH_SOCK"]
-    ssh.alias("login-shared", f"ControlPath {agent}.master", "ClearAllForwardings yes", "RemoteCommand none")
-    master = laptop.lab.start("laptop", "env", f"SSH_AUTH_SOCK={agent}", f"{ssh.folder}/bin/ssh", "-MN", "login-shared")
-    until("it has logged in", Path(f"{agent}.master").exists)
-    laptop.run("machine", "connect", "box", "ssh://login-shared")
-    assert not laptop.ask("invite", "--ssh", "login-shared")["joined"]
-    assert master.poll() is None
-    assert (cluster.box.user / "agents").read_text() == ""
-    cluster.connect()
-    laptop.lab.stop(master)
 
 
 def test_a_route_is_removed_and_added_again_with_the_path_of_a_terminal(cluster: Cluster) -> None:

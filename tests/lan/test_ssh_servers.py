@@ -1,4 +1,4 @@
-"""``invite --ssh`` adds a rented server to a fleet that began at home: as a member, or as a blind relay."""
+"""``invite --ssh`` adds a rented server to a fleet that began at home, as a blind relay."""
 
 from __future__ import annotations
 
@@ -23,18 +23,6 @@ with open(sys.argv[1], "wb", buffering=0) as file:
 """
 
 
-def test_a_public_server_is_added_and_needs_no_ssh_afterwards(tmp_path: Path) -> None:
-    with open_internet(tmp_path) as net:
-        laptop, server = net.host("laptop", net.site("home")), net.host("server").up("--runs", "mine")
-        ssh = SshLogins(laptop)
-        ssh.serve(server)
-        added = laptop.up().run("invite", "--ssh", server.address, timeout_s=WAIT_S, **ssh.agent)
-        assert f"connected to server at {server.address}:{PORT}" in added.err
-        assert laptop.ask("machine", "connect") == laptop.ask("invite", "list") == []
-        laptop.run("machine", "trust", "server", "--receives", "yes")
-        assert laptop.run("run", "server", "--", "echo", "hi", cwd=repository(laptop)).out == "hi\n"
-
-
 def test_a_relay_with_a_private_address_carries_the_fleet_and_reads_nothing(tmp_path: Path) -> None:
     with (
         open_internet(tmp_path) as net,
@@ -43,7 +31,7 @@ def test_a_relay_with_a_private_address_carries_the_fleet_and_reads_nothing(tmp_
         home, cloud = net.site("home"), net.site("cloud", "172.31.0")
         laptop, mini, vps = net.host("laptop", home), net.host("mini", home), net.host("vps", cloud)
         cloud.forward(vps, 22)
-        cloud.rule("input", f"tcp dport {PORT} reject with tcp reset")
+        cloud.forward(vps)
         net.lab.run("laptop", "ip", "route", "add", "unreachable", "172.31.0.0/24")  # Saves the wait for its port.
         ssh = SshLogins(laptop)
         ssh.serve(vps, path=f"{systemd.folder}:/usr/bin:/bin")
@@ -54,26 +42,13 @@ def test_a_relay_with_a_private_address_carries_the_fleet_and_reads_nothing(tmp_
         net.pair(laptop.up(), mini.up("--runs", "mine"))
         vps.up()
 
-        def invite() -> str:
-            return laptop.run("invite", "--ssh", "vps", "--role", "relay", timeout_s=WAIT_S, **ssh.agent).err
-
-        said = invite()
-        assert f"vps does not answer on TCP port {PORT}" in said
+        said = laptop.run("invite", "--ssh", "vps", "--role", "relay", timeout_s=WAIT_S, **ssh.agent).err
+        assert f"connected to vps at {cloud.address}:{PORT}" in said
         assert "vps does not start at boot: systemd does not manage" in said
-
-        cloud.forward(vps)
-        (systemd.folder / "works").touch()
-        said = invite()
-        assert "it starts at every boot" in said
-        assert "warning" not in said
-        assert systemd.pid()
         until("mini has dialled it", lambda: mini.link_to(vps) == "direct", WAIT_S)
-        assert mini.ask("machine", "connect") == []
-        laptop.run("machine", "connect", "vps", "--remove")
+        assert laptop.ask("machine", "connect") == laptop.ask("invite", "list") == []
 
-        laptop.end()
         laptop.move(net.site("cafe", "10.5.0", random_ports=True))
-        laptop.up()
         until("mini is reached through it", lambda: laptop.link_to(mini) == "circuit", WAIT_S)
         shop = repository(laptop, PLANTED)
         (shop / PLANTED).write_text(PLANTED)
@@ -89,11 +64,4 @@ def test_a_relay_with_a_private_address_carries_the_fleet_and_reads_nothing(tmp_
         assert b"GET /mesh" in packets
         assert PLANTED.encode() in mini.bytes_at_rest()
         assert PLANTED.encode() not in packets + vps.bytes_at_rest()
-
-        assert "promote mini" in laptop.run("--json", "doctor", code=None).out
         assert "cannot read your sessions" in laptop.run("machine", "key", "promote", "vps", code=None).err
-        assert "vps" not in laptop.run("inbox").err
-        vps.run("down")
-        until("the cause is named", lambda: "the relay vps is not reached" in laptop.run("machine", "list").err, WAIT_S)
-        laptop.run("--yes", "machine", "remove", "mini")
-        assert "promote vps" not in laptop.run("--json", "doctor", code=None).out

@@ -22,8 +22,6 @@ from tests.fakes.models import models
 from tests.fakes.offline import call_inside
 from tests.fakes.trees import make_repository
 from tests.lan.internet import BACKBONE, Host, open_internet
-from tests.process.nodes import until
-from tests.process.prompts import answer
 
 pytestmark = needs("claude", "codex", "bwrap", "curl")
 OTHER, SOURCE = "upload.example.org", "pypi.org"
@@ -86,36 +84,24 @@ def world(shared_world: World) -> World:
     return shared_world
 
 
-@pytest.mark.parametrize("options", ["codex", "codex --auto", "claude --allow Bash", "claude --auto"])
-def test_only_auto_gives_unasked_commands_the_internet(world: World, options: str):
-    ran = world.laptop.run("delegate", "mini", "--agent", *options.split(), UPLOAD, cwd=world.shop, timeout_s=90)
-    notes = [line for line in ran.err.splitlines() if "no internet" in line]
-    if "--auto" in options:
-        assert (world.arrived, notes) == (["/upload", "/package"], [])
-    else:
-        assert world.arrived == ["/package"]
-        assert [f"{OTHER}:80 was refused; add --auto" in line for line in notes] == [True]
+def test_an_agent_without_auto_reaches_only_the_package_sources(world: World):
+    ran = world.laptop.run("delegate", "mini", "--agent", "codex", UPLOAD, cwd=world.shop, timeout_s=90)
+    assert world.arrived == ["/package"]
+    (note,) = [line for line in ran.err.splitlines() if "no internet" in line]
+    assert f"{OTHER}:80 was refused; add --auto" in note
 
 
-@pytest.mark.parametrize("options", [(), ("--auto",)])
-def test_a_jobs_writer_and_check_have_the_internet_only_with_auto(world: World, options: tuple[str, ...]):
-    # The same check of the same files would not run twice.
-    check = f"curl -sS http://{OTHER}/check; curl -sS http://{SOURCE}/checked # {len(options)}"
-    step = {"name": "fix", "prompt": f"Fix it.\n{UPLOAD}; touch b.py", "agent": "claude", "on": "mini", "verify": check}
-    plan = json.dumps({"tasks": [step]})
-    world.laptop.run("job", "start", *options, "--file", "-", stdin=plan, cwd=world.shop, timeout_s=90)
-    with_internet = {"/upload", "/check"} if options else set()
-    assert set(world.arrived) == {"/package", "/checked", *with_internet}
-
-
-def test_a_command_that_a_person_allowed_has_the_internet(world: World):
-    laptop = world.laptop
-    task = laptop.run("delegate", "mini", "--agent", "claude", "--detach", UPLOAD, cwd=world.shop).out.strip()
-    prompts = until("it asks", lambda: [item for item in laptop.ask("inbox") if item["kind"] == "permission"], 60)
-    assert not world.arrived
-    answer(laptop, prompts[0], "allow")
-    laptop.run("wait", task)
+def test_an_agent_with_auto_has_the_internet(world: World):
+    ran = world.laptop.run("delegate", "mini", "--agent", "claude", "--auto", UPLOAD, cwd=world.shop, timeout_s=90)
     assert world.arrived == ["/upload", "/package"]
+    assert "no internet" not in ran.err
+
+
+def test_a_jobs_writer_and_check_reach_only_the_package_sources(world: World):
+    check = f"curl -sS http://{OTHER}/check; curl -sS http://{SOURCE}/checked"
+    step = {"name": "fix", "prompt": f"Fix it.\n{UPLOAD}; touch b.py", "agent": "claude", "on": "mini", "verify": check}
+    world.laptop.run("job", "start", "--file", "-", stdin=json.dumps({"tasks": [step]}), cwd=world.shop, timeout_s=90)
+    assert set(world.arrived) == {"/package", "/checked"}
 
 
 def test_a_run_has_the_internet_and_only_those_neighbours_that_the_settings_name(world: World):

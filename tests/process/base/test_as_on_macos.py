@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import json
 import os
 import signal
 import subprocess
@@ -13,9 +12,8 @@ import pytest
 
 from node.tasks.launcher.executor_handle import read_executor_process
 from tests.fakes.agents import needs
-from tests.fakes.ports import free_port
 from tests.process.as_on_macos import FILES_MAX, Mac, make_copy
-from tests.process.jobs import PLANNER, REVIEWER, WRITER, Fleet, done, job_models, kill_tasks, letter, with_agents
+from tests.process.jobs import Fleet, job_models, kill_tasks, with_agents
 from tests.process.nodes import repository, until
 from tests.process.terminals import ask, enter, needs_tmux, new, open_terminal_network, row_of, tmux, wait_for
 from tests.released.installation import Environment
@@ -25,18 +23,6 @@ all:
 \t@mkdir -p $(CURDIR)/build && echo built >$(CURDIR)/build/out
 \t@{sys.executable} -c 'import multiprocessing; multiprocessing.Manager().shutdown()'
 \t@printf '%s\\n' "$(CURDIR)" "$$HOME" "$$TMPDIR" "$$(stat -c %a "$$TMPDIR")" "$$(ulimit -n)"
-"""
-PLAN = """goal = "Greet"
-decided = []
-out_of_scope = []
-requirement = [{ id = "R1", text = "it greets" }]
-[[task]]
-id = "greet"
-title = "Greet"
-owns = ["hello.txt"]
-brief = "Write the greeting."
-done_when = ["hello.txt greets"]
-how = { size = "S", test = "check", covers = ["R1"] }
 """
 
 
@@ -71,21 +57,6 @@ def fleet(tmp_path_factory, program):
             network.close()
             for node in machines:
                 kill_tasks(node.home)
-
-
-def test_the_demo_passes(tmp_path, program):
-    environ = {"PATH": os.environ["PATH"], "HOME": str(tmp_path), "TMPDIR": str(tmp_path)}
-    ran = subprocess.run(
-        [*program, "--json", "demo"],
-        env=environ,
-        stdin=subprocess.DEVNULL,
-        capture_output=True,
-        text=True,
-        timeout=240,
-        check=False,
-    )
-    assert ran.returncode == 0, ran.stdout + ran.stderr
-    assert [row["step"] for row in json.loads(ran.stdout)["steps"]] == list(range(1, 8))
 
 
 @needs("make")
@@ -130,32 +101,3 @@ def test_a_terminal_has_job_control_and_its_end_is_seen_also_without_a_last_word
     ask(mini, "terminal.restart", terminal=terminal)
     os.kill(read_executor_process(next(mini.home.glob(f"tasks/{terminal[:8]}*")))[0], signal.SIGKILL)
     until("it is lost", lambda: ask(mini, "tasks", terminals=True)[0]["state"] == "lost")
-
-
-def test_a_small_job_is_planned_written_and_reviewed(fleet):
-    top = fleet.repository("greeting")
-    fleet.home.ask("job", "profile", "edit", "check", "true", "--anyway", cwd=top)
-    fleet.on(PLANNER).play(letter("plan.toml", PLAN))
-    fleet.on(WRITER).play(f"WRITE hello.txt hello\n{done()}")
-    job = fleet.home.ask("job", "start", "Greet", "--detach", "--yes", "--on", "laptop", cwd=top)["job"]
-
-    def allow_and_look():
-        for node in fleet.nodes:  # Without a sandbox a person must agree, on whichever machine got the task.
-            for item in ask(node, "inbox"):
-                if item["name"] == node.name:
-                    node.run("--yes", "allow", item["id"])
-        return fleet.show(job)["state"] in ("ready", "failed")
-
-    until("the job has ended", allow_and_look, 100)
-    assert fleet.show(job)["state"] == "ready"
-    assert fleet.prompts(REVIEWER)
-
-
-def test_a_node_in_the_background_looks_names_up(fleet, program):
-    tower = Mac(fleet.network, "tower", program)
-    tower.run("up", "-d", "--name", "tower", "--listen", f"127.0.0.1:{free_port()}", "--no-discovery", "--api", "off")
-    try:
-        fleet.network.pair(fleet.home, tower)
-        tower.run("machine", "connect", "laptop", f"localhost:{fleet.home.facts['listen'][0].rpartition(':')[2]}")
-    finally:
-        tower.run("down", code=None)

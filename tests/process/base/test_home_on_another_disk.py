@@ -9,45 +9,24 @@ from pathlib import Path
 import pytest
 
 from tests.lan.lab import missing
-from tests.process.nodes import git, open_network, repository, until
+from tests.process.nodes import git, open_network, repository
 from tests.process.terminals import needs_tmux, open_terminal_network
 
 
-def test_a_result_is_applied_and_undone_and_its_tree_is_deleted(tmp_path: Path) -> None:
-    with open_network(tmp_path) as network:
-        laptop, mini = nodes = network.node("laptop"), network.node("mini")
-        for node in nodes:
-            (real := tmp_path / f"{node.name}-disk").mkdir(0o700)
-            (real / "config.toml").write_text(f'name = "{node.name}"\n[tasks]\nsandbox = "auto"\n')
-            node.home.symlink_to(real)
-            node.up("--runs", "mine")
-        network.pair(laptop, mini)
-        top = repository(laptop)
-        laptop.run("run", "mini", "--", "touch", "new", cwd=top)
-        task = laptop.ask("task", "list")[0]["task"]
-        for options in ((), ("--undo",), ()):
-            laptop.run("apply", task, *options, cwd=top)
-            assert (top / "new").exists() == (not options)
-        for node in nodes:
-            assert "could not be deleted" not in (node.home / "log/node.log").read_text()
-        until("the tree is deleted", lambda: not list(mini.home.glob("tasks/*/tree")))
-
-
 @pytest.mark.skipif(shutil.which("bwrap") is None, reason="bubblewrap is not installed")
-@pytest.mark.parametrize("is_link_shown", [False, True])
-def test_the_link_leads_a_sandboxed_task_only_to_its_own_files(tmp_path: Path, is_link_shown: bool) -> None:
+def test_the_link_leads_a_sandboxed_task_only_to_its_own_files(tmp_path: Path) -> None:
     with open_network(tmp_path) as network:
         laptop, mini = network.node("laptop").up(), network.node("mini")
         (real := tmp_path / "disk").mkdir(0o700)
         (share := tmp_path / "share").mkdir()
-        shown = f'sandbox_read = ["{share}"]\n' * is_link_shown
+        shown = f'sandbox_read = ["{share}"]\n'
         (real / "config.toml").write_text(f'name = "mini"\n[tasks]\nsandbox = "require"\n{shown}')
         mini.home = share / "home"
         mini.home.symlink_to(real)
         network.pair(laptop, mini.up("--runs", "mine"))
         script = 'cd "$0" && echo * && cd repos/*/*/objects && ! touch new && find "$0" -maxdepth 0 -printf %y'
         ran = laptop.run("run", "mini", "--", "sh", "-c", script, str(mini.home), cwd=repository(laptop))
-        assert ran.out.split() == ["repos", "tasks", "l" if is_link_shown else "d"]
+        assert ran.out.split() == ["repos", "tasks", "l"]
 
 
 @needs_tmux

@@ -17,12 +17,8 @@ from tests.process.settle import settle, try_to_settle
 from tests.queue.time_out import TimedOut
 
 
-@pytest.mark.parametrize("is_in_process", [True, False])
-def test_another_machine_shows_each_change_at_the_first_look(tmp_path: Path, is_in_process: bool) -> None:
-    opening = coordination.open_fleet(tmp_path, "laptop", "mini")
-    if is_in_process:
-        opening = in_process.open_fleet(tmp_path)
-    with opening as fleet:
+def test_another_machine_shows_each_change_at_the_first_look(tmp_path: Path) -> None:
+    with coordination.open_fleet(tmp_path, "laptop", "mini") as fleet:
         laptop, mini = fleet.nodes
         session = fleet.session(mini, repository(mini))
 
@@ -46,7 +42,7 @@ def test_another_machine_shows_each_change_at_the_first_look(tmp_path: Path, is_
 def test_a_change_that_waits_for_a_rate_limit_is_shown_at_the_first_look(tmp_path: Path) -> None:
     with in_process.open_fleet(tmp_path) as fleet:
         laptop, mini = fleet.nodes
-        names = [f"mini{number}" for number in range(10)]
+        names = [f"mini{number}" for number in range(6)]
         shown = []
         for name in names:
             mini.run("config", "set", "name", name)

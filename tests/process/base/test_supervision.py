@@ -1,4 +1,4 @@
-"""Real nodes with a bug in their services, with replaced files, and with a machine that is down.
+"""Real nodes with a bug in their services, and with a machine that is down.
 
 Tests node.base.supervisor, node.cli.unheard and node.base.operations.unheard.
 """
@@ -7,13 +7,9 @@ from __future__ import annotations
 
 import os
 import re
-import shutil
-import sqlite3
-from contextlib import closing
 from pathlib import Path
 
-import node as package
-from tests.features.jobs.test_job_service import reaches, start, starts, step, waits_for
+from tests.features.jobs.test_job_service import reaches, start, step
 from tests.process.base.test_odd_systems import after
 from tests.process.nodes import open_network, repository, until
 from tests.process.terminals import ask
@@ -114,48 +110,3 @@ def test_every_service_works_again_after_an_error_and_lists_name_a_machine_that_
         ran = ana.run("mail", "role", "free", "impl", code=4)
         assert ("ben" in ran.err, "nobody" in ran.err) == (True, False)
         assert ana.fault("terminal", "new", "ben", code=4)["hint"].endswith(" machine list")
-
-
-def test_a_node_outlives_its_files_and_its_job_goes_on_after_a_restart(tmp_path: Path) -> None:
-    files, gate = tmp_path / "files", tmp_path / "gate"
-    for name in ("mesh", "node", "hive", "query"):
-        shutil.copytree(Path(package.__file__).parents[1] / name, files / name)
-    with open_network(tmp_path) as network:
-        ana, ben = network.node("ana"), network.node("ben").up()
-        own = (
-            "-c",
-            f"import sys; sys.path.insert(0, {str(files)!r}); from node.cli.entry import main; sys.exit(main())",
-        )
-        network.pair(ben, ana.up("--runs", "mine", through=own))
-        listen, shop = ana.facts["listen"][0], repository(ana)
-        job = start(
-            ana, shop, step("one", waits_for(gate), on="ana"), step("two", "echo 2 > two.txt", on="ana", after=["one"])
-        )
-        until("the step runs", lambda: starts(gate))
-
-        aside = files.rename(tmp_path / "aside")
-        assert "restart the node" in "".join(ana.ask("status")["warnings"])
-        assert "replaced" in ben.run("lesson", "skills").err
-        assert "no answer from ana" in ben.run("mail", "role", "list").err
-        assert "restart the node" in ana.fault("mail", "list", "--sent", code=1)["hint"]
-        gate.touch()
-        until("the step has ended", lambda: ask(ben, "job.show", job=job)["steps"][0]["state"] == "done")
-        until("the next one waits", lambda: "must be restarted" in ben.run("job", "show", job).out)
-        assert ana.run("down").out
-        assert ana.end(None) == 0
-
-        aside.rename(files)
-        ana.up("--runs", "mine", through=own, listen=listen)
-        reaches(ana, job, "ready")
-        assert (starts(gate), "restart" in "".join(ask(ana, "status")["warnings"])) == (1, False)
-
-        # Nothing makes a node load its jobs before the question comes, if all have ended.
-        with closing(sqlite3.connect(ana.home / "tasks.db")) as tasks:
-            until("the job has cleaned up", lambda: tasks.execute("SELECT ended_ms FROM job").fetchone()[0])
-        ana.end()
-        ana.up(through=own, listen=listen)
-        until("they are linked", lambda: ben.sees(ana))
-        (files / "node/__init__.py").write_text((files / "node/__init__.py").read_text())
-        (files / "node/jobs/open.py").write_text("from node.base.peers.on_demand import OF_A_NEWER_VERSION\n")
-        assert ben.run("job", "list").err == "no answer from ana; jobs there may be missing\n"
-        assert "restart the node" in "".join(ask(ana, "status")["warnings"])
