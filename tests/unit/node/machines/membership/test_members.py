@@ -11,7 +11,7 @@ from typing import Any
 import pytest
 import trio
 
-from mesh.base.clock import read_clock
+from mesh.base.clock import parse_rfc3339_ms, read_clock
 from mesh.base.errors import Refused, Unreachable
 from mesh.base.names import base32, fingerprint_text
 from mesh.records.kinds import CERTIFICATE, Role
@@ -281,3 +281,39 @@ async def test_an_admins_new_key_waits_for_the_root_key(fleet: Fleet, monkeypatc
         await handlers.rotate(call())
     assert "root sign rotation" in caught.value.hint
     assert fleet.founder.node not in node.replica.members_now.retired
+
+
+async def test_a_renewal_gives_a_member_a_new_certificate(fleet: Fleet) -> None:
+    fleet.machine("mini")
+    node = fleet.open()
+    before = {one.name: one.serial for one in node.replica.members_now.certificates.values()}
+    renewed = await handlers_of(node).renew(call(node="mini"))
+    assert renewed["name"] == "mini"
+    assert parse_rfc3339_ms(renewed["expires_at"]) > read_clock().wall_ms + 80 * DAY_MS
+    after = {one.name: one.serial for one in node.replica.members_now.certificates.values()}
+    assert [name for name in before if before[name] != after[name]] == ["mini"]
+
+
+@pytest.mark.parametrize(
+    ("current", "again"),
+    [("h", "h"), ("ag", "g"), ("ab", ""), ("defgh", "")],
+    ids=["the oldest", "one of two", "only new ones", "too many to keep"],
+)
+async def test_an_old_certificate_of_a_member_is_published_again_before_ended_ones_push_it_out(
+    monkeypatch: pytest.MonkeyPatch, current: str, again: str
+) -> None:
+    async def publish(kind: int, key: str, body: str) -> None:
+        published.append(body)
+
+    published: list[str] = []
+    newest_first = [(SimpleNamespace(key=name, body=name), 0) for name in "abcdefgh"]
+    monkeypatch.setattr(members, "rule_of", lambda _: SimpleNamespace(quota=len(newest_first)))
+    monkeypatch.setattr(members.store, "records_of", lambda *_: newest_first)
+    replica = SimpleNamespace(
+        members_now=SimpleNamespace(certificates=newest_first), me=SimpleNamespace(node=b""), publish=publish
+    )
+    admin = SimpleNamespace(
+        replica=replica, database=SimpleNamespace(reader=None), _current_certificates=lambda: set(current)
+    )
+    await MemberHandlers._keep_certificates(admin)
+    assert published == list(again)
