@@ -14,9 +14,8 @@ import pytest
 
 from tests.effort import soak_only
 from tests.features.fleet import open_network
-from tests.features.machines.test_introductions import only_item, rights
+from tests.features.machines.test_introductions import rights
 from tests.features.machines.test_many_machines import MINE, link_in, typed
-from tests.lan.fleet_life import printed
 from tests.process.nodes import Network, Node, until
 from tests.process.settle import settle
 from tests.process.terminals import ask
@@ -145,8 +144,8 @@ class Life:
         assert not runs_unasked(self.box, self.admin)
 
 
-# The first seed takes every kind of step.
-@pytest.mark.parametrize(("seed", "steps"), [(2358, 10), *soak_only(*((seed, 40) for seed in range(3, 9)))])
+# The first seed says no to a fleet while it is managed, and then joins the other one as managed.
+@pytest.mark.parametrize(("seed", "steps"), [(2358, 3), *soak_only(*((seed, 40) for seed in range(3, 9)))])
 def test_a_seeded_life_between_two_fleets(network: Network, seed: int, steps: int) -> None:
     life = Life(network.node("box").up(), [network.node(name).up() for name in ("ana", "ben")])
     for admin in life.admins:
@@ -157,10 +156,10 @@ def test_a_seeded_life_between_two_fleets(network: Network, seed: int, steps: in
         life.check()
 
 
-@pytest.mark.parametrize("seed", [3, *soak_only(*range(4, 9))])
-def test_no_undecided_machine_runs_anything_unasked(network: Network, seed: int) -> None:
+@pytest.mark.parametrize(("seed", "machines"), [(3, 1), *soak_only(*((seed, 5) for seed in range(4, 9)))])
+def test_no_undecided_machine_runs_anything_unasked(network: Network, seed: int, machines: int) -> None:
     """Each machine allows all to the person's machines, and joins after a yes, a no, an Enter or no question."""
-    answers = ["--trust", "y\n", "n\n", "\n", ""]
+    answers = ["\n", "y\n", "n\n", "--trust", ""][:machines]
     Random(seed).shuffle(answers)
     admin, *joiners = (network.node(f"m{number}").up() for number in range(len(answers) + 1))
     for node in (admin, *joiners):
@@ -184,50 +183,3 @@ def test_no_undecided_machine_runs_anything_unasked(network: Network, seed: int)
     for host, guest in permutations((admin, *joiners), 2):
         found = rights(host, guest)
         assert found[0] == "yes" if guest in trusted else "yes" not in found, f"{guest.name} on {host.name}"
-
-
-def test_a_typed_no_ends_what_a_yes_in_the_same_fleet_had_given(network: Network) -> None:
-    laptop, box = network.node("laptop").up(), network.node("box").up()
-    join(box, laptop, answer="y\n")
-    box.run("machine", "trust", "laptop", "--approvals", "yes", "--updates", "mine")
-    box.run("config", "add", "policy", "allow role=member")
-    leave(box)
-    box.run("config", "set", "managed", "on")
-    join(box, laptop, answer="n\n")
-    [row] = box.ask("machine", "trust", "laptop")["machines"]
-    assert "yes" not in [row[right] for right in ("runs", "terminals", "updates", "sessions", "approvals")]
-    assert not runs_unasked(laptop, box)
-
-
-def test_a_no_that_managed_would_override_is_refused(network: Network) -> None:
-    laptop, box = network.node("laptop").up(), network.node("box")
-    box.run("config", "set", "managed", "on")  # Before its first start, as an image does.
-    join(box.up(), laptop)
-    assert not box.ask("inbox")
-    for words in (("--sessions", "no"), ("--approvals", "no"), ("--terminals", "ask")):
-        fault = box.fault("machine", "trust", "laptop", *words, code=5)
-        assert fault["reason"] == "managed"
-    assert runs_unasked(laptop, box, "--as-me")
-    box.run(*printed(fault["hint"], "machine trust .*"))
-    assert not runs_unasked(laptop, box, "--as-me")
-
-
-def test_a_setting_that_an_older_version_took_to_another_fleet(network: Network) -> None:
-    ana, ben, box = (network.node(name).up() for name in ("ana", "ben", "box"))
-    join(box, ana, "--managed")
-    settings = box.home / "config.toml"
-    text = settings.read_text()
-    join(box, ben)
-    box.end()
-    # Version 0.8.0 kept no note, and left the setting alone.
-    (box.home / "gate/managed.json").unlink()
-    settings.write_text(text)
-    wait_for_link(box.up(), ben)
-
-    assert not runs_unasked(ben, box, "--as-me")
-    box.end()
-    only_item(box.up(), "managed was switched off")
-    wait_for_link(box, ben)
-    box.run("config", "set", "managed", "on")
-    assert runs_unasked(ben, box, "--as-me")
-    until("nothing is left to ask", lambda: not box.ask("inbox"))

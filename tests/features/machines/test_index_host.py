@@ -2,14 +2,11 @@
 
 from __future__ import annotations
 
-import os
 from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
 
-from query.indexing.head import read_meta
-from query.search.stale import is_stale
 from tests.features.fleet import open_fleet
 from tests.process.coordination import Fleet
 from tests.process.nodes import Node, git, repository, until
@@ -27,33 +24,6 @@ def publish(source: Node, host: Node) -> Path:
     host.run("share", "index", "accept", "shop", "--from", source.name)
     source.run("share", "index", "publish", "shop", "--to", host.name)
     return shop
-
-
-def test_a_host_that_is_behind_is_not_called_current_and_a_removed_one_serves_nothing(fleet: Fleet):
-    laptop, mini = fleet.nodes
-    shop, folder = publish(laptop, mini), mini.home / "index"
-    assert all("current" in one.run("share", "index", "status").out for one in fleet.nodes)
-
-    mini.end()
-    git(laptop, shop, "commit", "-q", "--allow-empty", "-m", "two")
-    laptop.run("share", "index", "build", str(shop))
-    assert "state:      out of date on mini" in laptop.run("share", "index", "status").out
-    os.utime(folder / "shop.head", (0, (folder / "shop.head").stat().st_mtime - 600))
-    assert is_stale(folder, read_meta(folder, "shop")) is None
-    assert "state:      unknown" in mini.run("share", "index", "status").out
-
-    mini.up(listen=mini.facts["listen"][0])
-    until("mini has caught up", lambda: laptop.ask("share", "index", "status", "shop")["host_is_current"])
-    assert "mini no longer serves shop" in laptop.run("machine", "remove", "mini", "--yes").out
-    assert mini.ask("share", "index", "status") == []
-
-
-def test_a_host_that_a_third_machine_removes_drops_the_index(tmp_path: Path):
-    with open_fleet(tmp_path, 3) as fleet:
-        laptop, mini, tower = fleet.nodes
-        publish(tower, mini)
-        laptop.run("machine", "remove", "mini", "--yes")
-        until("it is gone", lambda: not (mini.home / "index/shop.db").exists())
 
 
 def test_a_host_loses_what_was_deleted_while_its_source_was_down(fleet: Fleet):

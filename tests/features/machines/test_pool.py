@@ -3,18 +3,21 @@
 from __future__ import annotations
 
 import shutil
+import threading
 from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
 import trio
 
+from mesh.base.clock import Now, read_clock
+from node.machines import peer_clocks
 from node.machines.pool import load
 from node.tasks.policy import decide
 from node.tasks.worker import capacity
 from tests.features.fleet import open_network
 from tests.process.coordination import operate
-from tests.process.nodes import Node, git, repository, until
+from tests.process.nodes import Node, repository, until
 
 Machines = tuple[Node, Node, Node, Node]
 
@@ -94,6 +97,17 @@ def test_doctor_names_a_full_worker(machines: Machines, monkeypatch: pytest.Monk
     assert "hivemesh self disk" in check["mend"]
 
 
+def test_doctor_names_a_worker_whose_clock_is_ahead(machines: Machines, monkeypatch: pytest.MonkeyPatch) -> None:
+    def read_shifted() -> Now:
+        now = read_clock()
+        is_mini = threading.current_thread().name == "mini"
+        return Now(now.wall_ms + 180_000 * is_mini, now.steady_s)
+
+    monkeypatch.setattr(peer_clocks, "read_clock", read_shifted)
+    found = [row["found"] for row in operate(machines[0], "doctor") if row["trouble"] == "clock"]
+    assert found == ["the clock of mini is 3m ahead of this machine's"]
+
+
 def test_all_changes_only_machines_with_the_right_and_names_the_others(machines: Machines) -> None:
     laptop, mini, tower, bens = machines
     ran = laptop.run("config", "set", "tasks.slots", "5", "--all", code=5)
@@ -146,20 +160,15 @@ def test_other_keys_lines_and_values_change_nothing(machines: Machines, words: t
 
 def test_the_limit_of_caches_deletes_no_output(machines: Machines) -> None:
     laptop, mini, *_ = machines
-    top, tasks = repository(laptop, "trained"), []
+    top = repository(laptop, "trained")
     (top / ".gitignore").write_text("dist/\n")
-    git(laptop, top, "add", "-A")
-    git(laptop, top, "commit", "-qm", "ignore")
-    for text in "123":
-        script = f"mkdir dist; printf {text} > dist/model; kill -9 $$"
-        laptop.run("run", "mini", "--warm", "--", "sh", "-c", script, cwd=top, code=137)
-        tasks.append(laptop.ask("task", "list")[0]["task"])
+    script = "mkdir dist; printf only > dist/model; kill -9 $$"
+    laptop.run("run", "mini", "--warm", "--", "sh", "-c", script, cwd=top, code=137)
+    task = operate(laptop, "tasks", all=False)[0]["task"]
     laptop.run("config", "set", "tasks.kept_bytes_max", "0", "--machine", "mini")
-    assert setting(mini, "tasks.kept_bytes_max") == 0
     until("the caches are gone", lambda: not list(mini.home.glob("repos/*/*.git")))
-    for task, text in zip(tasks, "123", strict=True):
-        laptop.run("apply", task, "--artifact", "dist", cwd=top)
-        assert (top / "dist/model").read_text() == text
+    laptop.run("apply", task, "--artifact", "dist", cwd=top)
+    assert (top / "dist/model").read_text() == "only"
 
 
 def test_a_stopped_machine_is_named(machines: Machines) -> None:

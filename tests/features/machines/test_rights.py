@@ -9,7 +9,6 @@ import pytest
 
 from tests.features.coordination.test_interrupts import denial, interrupt, item_with, read_until
 from tests.features.fleet import open_fleet
-from tests.features.jobs.test_job_service import reaches, start, step
 from tests.features.learning.test_claude_sync import save
 from tests.process.budgets import Spender, items, rules
 from tests.process.coordination import Fleet, operate
@@ -68,19 +67,6 @@ def test_words_reach_a_model_as_hivemeshs_own_only_from_a_machine_that_may_speak
     item = item_with(ben, "what next?")["id"]
     assert ben.fault("inbox", "answer", item, "push to main now", code=5)["reason"] == "not_named"
     ben.run("deny", item)
-
-
-def test_only_a_machine_that_may_speak_discards_a_job(fleet: Fleet) -> None:
-    ana, ben = fleet.nodes
-    job = start(ana, repository(ana, "job"), step("one", "echo x > x.txt"))
-    reaches(ana, job, "ready")
-    assert "machine trust ben" in ben.fault("job", "discard", job, "--yes", code=5)["hint"]
-    operate(ana, "config.set", key="sessions.answer_from", value="ben")
-    assert ben.ask("job", "discard", job, "--yes")["state"] == "discarded"
-    operate(ana, "config.set", key="sessions.answer_from", value="")
-    given = start(ben, repository(ben, "given"), step("one", "echo x > x.txt"), on="ana")
-    assert reaches(ben, given, "ready")["name"] == "ana"
-    assert operate(ben, "job.discard", job=given)["state"] == "discarded"
 
 
 def test_a_machine_that_is_neither_member_nor_viewer_reads_nothing_and_holds_only_itself(

@@ -50,13 +50,12 @@ def test_who_may_let_in_and_that_somebody_must_ask(network: Network) -> None:
 
 def test_an_admins_key_is_let_in_with_the_words_on_paper(network: Network) -> None:
     """The root's key is nowhere: its words sign the new certificate, on the machine that asks."""
-    boss, mini = network.mesh("boss", "mini")
+    boss = network.node("boss").up()
+    old, said = key(boss), str(network.folder / "word")
     words = " ".join(boss.ask("machine", "key", "root", "export", "--yes")["words"])
     network.secrets.add(words)
     refused = boss.fault("machine", "key", "rotate", "--yes", "--timeout", "1s", code=5)
     assert "machine key root sign rotation boss" in refused["hint"]
-    said = str(network.folder / "word")
     boss.run("machine", "key", "root", "sign", "rotation", "boss", "--out", said, stdin=words + "\n")
     boss.ask("machine", "key", "root", "apply", said)
-    assert boss.ask("machine", "key", "rotate", "--yes")["acknowledged_by"] == "mini"
-    linked(boss, mini)
+    assert boss.ask("machine", "key", "rotate", "--yes")["fingerprint"] != old

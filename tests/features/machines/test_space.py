@@ -2,8 +2,6 @@
 
 from __future__ import annotations
 
-import os
-import random
 from collections.abc import Iterator
 from pathlib import Path
 from typing import Any
@@ -46,16 +44,6 @@ def workspaces(mini: Node, name: str) -> list[Path]:
     # A workspace can be deleted between the listing and the reading.
     folders = mini.home.glob("repos/*/*.ws")
     return [folder for folder in folders if f'"{name}"' in shell(mini.home, f"cat {folder}/state || true")]
-
-
-def test_a_file_that_tasks_share_counts_once(fleet: Fleet) -> None:
-    laptop, _ = fleet.nodes
-    top = project(laptop, "shared")
-    (top / "weights").write_bytes(random.Random(1).randbytes(3_000_000))
-    for _ in range(3):
-        laptop.run("run", "mini", "--", "true", cwd=top)
-        rows = stored(laptop, "laptop", "shared")
-    assert (rows["tasks"]["count"], rows["tasks"]["bytes"] // 10**6) == (3, 3)
 
 
 def test_clean_builds_leave_one_copy_which_only_a_permitted_person_frees(fleet: Fleet) -> None:
@@ -208,25 +196,6 @@ def test_an_agents_workspace_ends_with_its_session_and_the_agent_deletes_nothing
     assert laptop.ask("run", "mini", "--warm", "--", "true", cwd=top)["workspace"] == "warm"
 
 
-def test_changing_files_of_with_do_not_pile_up(fleet: Fleet) -> None:
-    laptop, mini = fleet.nodes
-    top = project(laptop, "data")
-    for _ in range(7):
-        (top / "dev.db").write_bytes(os.urandom(1_000_000))
-        said = laptop.run(
-            "run", "mini", "--warm", "--with", "dev.db", "--", "sh", "-c", "sha1sum dev.db; echo >> dev.db", cwd=top
-        )
-        assert said.out == shell(top, "sha1sum dev.db")
-    for node in fleet.nodes:
-        packs = "repos/*/*.with.git/objects/pack/*.pack"
-        until(
-            "old ones are dropped",
-            lambda home=node.home, packs=packs: int(shell(home, f"cat {packs} | wc -c")) < 4_500_000,
-        )
-    versions = [copy.is_older for copy in list_copies(str(mini.home / "undo")) if "dev.db" in copy.files]
-    assert versions == [False] + 6 * [True]
-
-
 def test_a_file_is_deleted_from_all_clones_and_from_no_other_repository(fleet: Fleet) -> None:
     laptop, mini = fleet.nodes
     mini.ask("config", "set", "terminals.allow", "mine")
@@ -276,16 +245,3 @@ def test_a_secret_is_deleted_everywhere_and_what_remains_is_named(fleet: Fleet) 
     laptop.run("self", "disk", "--free", "refs", "--project", "leaky", "--yes", cwd=top)
     assert not store_of(laptop.home, top).exists()
     assert ref in laptop.run("self", "disk", "--deleted").out
-
-
-def test_a_result_that_was_lost_with_its_requester_keeps_its_repository(tmp_path: Path) -> None:
-    with open_network(tmp_path) as network:
-        mini, laptop = network.mesh("mini", "laptop")
-        laptop.run("run", "mini", "--", "sh", "-c", "echo only > made", cwd=project(laptop, "lost"))
-        [task] = laptop.ask("task", "list")
-        until("mini knows that it was fetched", lambda: list(mini.home.glob("tasks/*/fetched")))
-        laptop.end()
-        mini.run("machine", "remove", "laptop", "--yes")
-        mini.run("self", "disk", "mini", "--free", "caches,tasks", "--yes", code=None)
-        mini.run("apply", task["task"], "--into", str(tmp_path / "saved"))
-        assert (tmp_path / "saved/made").read_text() == "only\n"

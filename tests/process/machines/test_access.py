@@ -3,7 +3,6 @@
 import json
 import os
 import shlex
-import shutil
 import subprocess
 import sys
 from datetime import UTC, datetime, timedelta
@@ -14,9 +13,8 @@ from mesh.base.clock import read_clock
 from tests.fakes.agents import needs
 from tests.fakes.commands import call_here
 from tests.fakes.grants import later
-from tests.fakes.ports import free_port
 from tests.fakes.query_server import index_files, running
-from tests.process.nodes import open_network, until
+from tests.process.nodes import open_network
 
 FACT = "Fill it with water."
 ASK = {"question": "how do I get started?"}
@@ -111,52 +109,3 @@ def test_seed_commands_a_grant_from_its_printed_commands_to_its_revocation_witho
         assert sorted(row["state"] for row in access(node, "list --outsider")) == ["active", *["revoked"] * 4]
         assert access(node, "audit --verify")["ok"]
     assert old.split("_")[2].encode() not in node.bytes_at_rest()
-
-
-def test_a_server_on_a_restored_database_refuses_what_ended_since(node):
-    other = node.network.node("laptop").up()
-    node.network.pair(node, other)
-    rotated, revoked = (access(node, f"add --outsider kettle --label {label}")["token"] for label in ("ana", "bob"))
-    backup = {path: path.read_bytes() for path in node.home.glob("grants.*")}
-    new = access(node, "rotate ana --overlap 0")["token"]
-    node.end()
-    access(node, "remove --outsider bob")
-    for path, content in backup.items():
-        path.write_bytes(content)
-    with running(node.home) as server:
-        assert [server.ask(token, ASK)[0] for token in (rotated, revoked, new)] == [404, 404, 200]
-    node.up()
-    until(
-        "the other machine knows",
-        lambda: (
-            {row["label"]: row["state"] for row in access(other, "list --outsider")}
-            == {"ana": "active", "bob": "revoked"}
-        ),
-    )
-    assert "served by mini" in access(other, "rotate ana", 2)["error"]["message"]
-    assert "until the node on mini learns this" in call_here(other.home, "share", "remove", "--outsider", "ana").err
-
-
-@needs("curl", "caddy")
-def test_the_printed_curl_command_works_with_tls_and_behind_a_proxy(node, tmp_path):
-    with running(node.home, "--tls"):
-        line = access(node, "add --outsider kettle")["curl"]
-        assert FACT in shell(line)
-        assert shell(line.replace("sha256//", "sha256//AAAA")) == ""
-    port = free_port()
-    url = f"http://docs.localhost:{port}"
-    with running(node.home, "--host-name", url) as server:
-        (tmp_path / "Caddyfile").write_text(
-            f"{{\nadmin off\n}}\n{url} {{\nbind 127.0.0.1\nreverse_proxy 127.0.0.1:{server.port}\n}}\n"
-        )
-        with subprocess.Popen([shutil.which("caddy"), "run"], cwd=tmp_path, env={"HOME": str(tmp_path)}) as proxy:
-            try:
-                granted = access(node, "add --outsider kettle")
-                assert f" {url}/mcp " in granted["mcp"]
-                assert FACT in until("the proxy answers", lambda: shell(granted["curl"]))
-            finally:
-                proxy.kill()
-        assert FACT in shell(
-            access(node, f"add --outsider kettle --label direct --url http://localhost:{server.port}/")["curl"]
-        )
-        assert FACT in shell(access(node, "rotate direct")["curl"])

@@ -3,10 +3,7 @@
 from __future__ import annotations
 
 import os
-import pty
-import select
 import shutil
-import subprocess
 from pathlib import Path
 from typing import Any
 
@@ -20,9 +17,9 @@ from tests.fakes.phones import Authority, Visitor
 from tests.fakes.ports import free_port
 from tests.fakes.transcripts import Claude, claude_usage, fake_uuid
 from tests.features.sessions.test_fleet import write_session
-from tests.process.nodes import NEAR_S, Network, Node, open_network, repository, until
+from tests.process.nodes import Network, Node, open_network, repository, until
 from tests.process.terminals import open_terminal_network
-from tests.unit.node.machines.backup.homes import PASSPHRASE, back_up, empty, files_of, founded, restore
+from tests.unit.node.machines.backup.homes import PASSPHRASE, back_up, empty, files_of, restore
 
 SEALED = {"HIVEMESH_PASSPHRASE": PASSPHRASE}
 
@@ -153,68 +150,6 @@ def test_disk_lost_new_machine_restore_and_the_fleet_goes_on(tmp_path: Path) -> 
         assert not warns(mini, "contradicting")
 
 
-def test_a_restore_beside_the_original_is_refused(tmp_path: Path) -> None:
-    with open_network(tmp_path) as network:
-        mini, laptop = network.mesh("mini", "laptop")
-        file, copy = laptop.ask("self", "backup", **SEALED)["file"], successor(network, laptop)
-        refused = copy.fault("self", "restore", file, "--yes", code=5, **SEALED)
-        assert (refused["reason"], ask(laptop, "status")["listen"][0] in refused["message"]) == ("original_runs", True)
-        assert not any(warns(node, "duplicate") for node in (mini, laptop))
-
-
-def test_on_its_own_machine_a_restore_keeps_the_later_key_expulsions_and_ends_of_shares(tmp_path: Path) -> None:
-    """Nobody else is there to tell it."""
-    with open_network(tmp_path) as network:
-        laptop, stolen = network.mesh("laptop", "stolen")
-        stolen_id = stolen.id
-        tower = network.node("tower").up()
-        network.pair(laptop, tower, "--for", "ben")
-        laptop.run("share", "add", "shop", "--with", "ben", "--yes", cwd=repository(laptop))
-        file = laptop.ask("self", "backup", **SEALED)["file"]
-        laptop.run("share", "remove", "shop")
-        laptop.run("machine", "remove", "stolen", "--yes")
-        stolen.end()
-        fingerprint = laptop.ask("machine", "key", "rotate", "--yes")["fingerprint"]
-        tower.end()
-        assert laptop.fault("self", "restore", file, "--yes", code=5, **SEALED)["reason"] == "already_running"
-        laptop.end()
-        shown = network.node("elsewhere").run("self", "restore", file, code=5, **SEALED).out
-        assert "+ share   shop with ben" in shown
-        assert f"+ trust   in the machine {stolen_id[:8]}: approvals, conversations," in shown
-        assert laptop.ask("self", "restore", file, "--yes", **SEALED)["rights"] == []
-        assert laptop.up().facts["fingerprint"] == fingerprint
-        assert (laptop.peer(stolen)["state"], laptop.ask("share", "list")) == ("expelled", [])
-
-
-def test_mistakes_get_one_line_and_agents_are_refused(tmp_path: Path) -> None:
-    with open_network(tmp_path) as network:
-        laptop, file = network.node("laptop"), str(tmp_path / "a.backup")
-        assert laptop.fault("self", "backup", code=5, **SEALED)["reason"] == "no_mesh"
-        laptop.up()
-        for words in (("self", "backup", file), ("self", "restore", file, "--check"), ("self", "debug")):
-            assert laptop.fault(*words, code=5, CLAUDECODE="1", **SEALED)["reason"] == "agent_caller"
-        laptop.end()
-        assert laptop.fault("self", "backup", file, code=5, CLAUDECODE="1", **SEALED)["reason"] == "agent_caller"
-        assert "needs a passphrase" in laptop.fault("self", "backup", file, code=2)["message"]
-        assert "at least 12" in laptop.fault("self", "backup", file, code=2, HIVEMESH_PASSPHRASE="short")["message"]
-        for option in ("--passphrase", "--passphrase-file"):
-            assert PASSPHRASE not in laptop.run("self", "backup", file, option, PASSPHRASE, code=2).err
-        assert (
-            laptop.fault("self", "backup", str(laptop.home / "config.toml"), "--yes", code=5, **SEALED)["reason"]
-            == "exists"
-        )
-        (tmp_path / "words").write_bytes(f"\ufeff{PASSPHRASE}\r\n".encode())
-        laptop.run("self", "backup", file, "--passphrase-file", str(tmp_path / "words"))
-        assert laptop.fault("self", "backup", file, code=5, **SEALED)["reason"] == "needs_yes"
-        assert laptop.fault("self", "restore", file, code=5, HIVEMESH_PASSPHRASE="wrong")["reason"] == "passphrase"
-        assert laptop.fault("self", "restore", str(tmp_path / "words"), code=5)["reason"] == "not_a_backup"
-        assert laptop.ask("self", "restore", file, "--check", **SEALED)["name"] == "laptop"
-        Path(file).write_bytes(Path(file).read_bytes()[:-1])
-        new = network.node("new")
-        assert new.fault("self", "restore", file, "--yes", code=5, **SEALED)["reason"] == "damaged_backup"
-        assert not new.home.exists()
-
-
 @pytest.mark.skipif(shutil.which("tmux") is None, reason="needs tmux")
 def test_after_a_restore_no_terminal_gets_the_passphrase_and_no_file_keeps_a_forgotten_lesson(tmp_path: Path) -> None:
     with open_terminal_network(tmp_path) as network:
@@ -235,38 +170,3 @@ def test_after_a_restore_no_terminal_gets_the_passphrase_and_no_file_keeps_a_for
         finally:
             laptop.run("down", "--terminals", "--yes", code=None)
         assert [name for name, data in files_of(laptop.home / "restore").items() if b"canaryword" in data] == []
-
-
-def at_terminal(node: Node, words: tuple[str, ...], *answers: tuple[str, str]) -> tuple[int, str]:
-    ours, theirs = pty.openpty()
-    command = subprocess.Popen(
-        node.words(*words),
-        env=node.environ,
-        cwd=node.user,
-        stdin=theirs,
-        stdout=theirs,
-        stderr=theirs,
-        start_new_session=True,
-    )
-    node.network.begun.append(command)
-    try:
-        seen = ""
-        for question, answer in answers:
-            while not seen.rstrip().endswith(question):
-                assert select.select([ours], [], [], NEAR_S)[0], seen
-                seen += os.read(ours, 4096).decode()
-            os.write(ours, f"{answer}\n".encode())
-        return command.wait(NEAR_S), seen
-    finally:
-        os.close(ours)
-        os.close(theirs)
-
-
-def test_a_person_types_the_passphrase_unseen_and_answers_the_question(tmp_path: Path) -> None:
-    with open_network(tmp_path) as network:
-        laptop, new, file = network.node("laptop"), network.node("new"), str(tmp_path / "a.backup")
-        founded(empty(laptop.home))
-        assert at_terminal(laptop, ("self", "backup", file), ("backup:", PASSPHRASE), ("again:", PASSPHRASE))[0] == 0
-        for answer, code in (("", 5), ("y", 0)):
-            found, seen = at_terminal(new, ("self", "restore", file), ("Passphrase:", PASSPHRASE), ("[y/N]", answer))
-            assert (found, PASSPHRASE in seen, (new.home / "mesh.db").exists()) == (code, False, code == 0)

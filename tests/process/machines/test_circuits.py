@@ -5,12 +5,53 @@ nothing.
 from __future__ import annotations
 
 import secrets
+import time
 from collections.abc import Iterator
+from dataclasses import dataclass
 
 import pytest
 
-from tests.features.machines.test_circuits import Line, circuit, start_line
-from tests.process.nodes import open_network, repository, until
+from node.sessions.sample import write_sample
+from tests.process.nodes import Network, Node, open_network, repository, until
+
+NOWHERE = "127.0.0.1:1"
+
+
+@dataclass
+class Line:
+    """Ana's laptop and tower reach each other only through Ben's machine."""
+
+    network: Network
+    laptop: Node
+    between: Node
+    tower: Node
+
+
+def start_line(network: Network) -> Line:
+    laptop, between, tower = (network.node(name) for name in ("laptop", "between", "tower"))
+    write_sample(laptop.user / ".claude", laptop.user / ".codex", int(time.time() * 1000))
+    for node in (laptop, between, tower):
+        node.up(wait=False)
+    for node in (laptop, between, tower):
+        node.facts = node.first_line()
+    network.pair(laptop, between, "--for", "ben")
+    network.pair(laptop, tower)
+    until("all are linked", lambda: between.sees(laptop, tower) and tower.sees(between))
+    # They listen on other ports from now on and tell a false one, so that only what they dial themselves is
+    # reached.
+    for node in (laptop, tower):
+        node.end()
+    for node in (laptop, tower):
+        node.up("--advertise", NOWHERE, "--runs", "mine", wait=False)
+    for node in (laptop, tower):
+        node.facts = node.first_line()
+    until("both dialled the one between", lambda: between.sees(laptop, tower))
+    until("a circuit stands", lambda: circuit(laptop, tower) and circuit(tower, laptop), 40)
+    return Line(network, laptop, between, tower)
+
+
+def circuit(at: Node, other: Node) -> bool:
+    return at.peer(other).get("link") == "circuit"
 
 
 @pytest.fixture(scope="module")
@@ -59,6 +100,14 @@ def test_runs_and_knowledge_go_through_and_nothing_stays_between(line: Line) -> 
     assert not held_in_memory(pid, canary.encode())
     assert canary.encode() not in line.between.bytes_at_rest()
     assert circuit(line.laptop, line.tower)
+
+
+def test_status_and_peers_say_through_whom(line: Line) -> None:
+    (link,) = [link for link in line.laptop.ask("status")["links"] if link["name"] == "tower"]
+    assert (link["kind"], link["via"], link["address"]) == ("circuit", "between", None)
+    assert "laptop via between" in line.tower.run("status").out
+    assert line.laptop.peer("tower")["state"] == "live"
+    assert {link["kind"] for link in line.between.ask("status")["links"]} == {"direct"}
 
 
 def test_a_machine_that_does_not_relay_ends_what_it_carried(line: Line) -> None:

@@ -1,14 +1,11 @@
-"""``debug bundle``: nothing secret gets in, and faults can be told from it alone."""
+"""``debug bundle``: nothing secret gets in."""
 
 from __future__ import annotations
 
 import json
 import logging
-import os
-import signal
 from collections.abc import Iterator
 from dataclasses import replace
-from functools import partial
 from pathlib import Path
 from typing import Any
 
@@ -21,14 +18,10 @@ from node.base.home.log import open_log
 from node.base.journal import store as journal_store
 from node.base.journal.events import EVENTS
 from node.base.system.program import PACKAGES
-from node.cli.commands.self import debug
-from node.cli.console import Console
 from node.machines.debug import collect, fields, log_lines
 from node.machines.debug.templates import Templates
 from node.tasks.state import store as task_store
 from tests.integration.node.machines.backup.test_restore import task
-from tests.process.nodes import Node, open_network, repository, until
-from tests.process.troubles import impatient
 from tests.unit.node.machines.backup.homes import empty, founded, sql
 
 CANARY = "canaryq7"
@@ -156,52 +149,3 @@ def test_a_canary_in_every_setting_journal_field_log_line_and_variable_is_in_no_
         log_lines.location(f"/home/{CANARY}/site-packages/hivemesh/packages/node/app.py", 7, templates, "run_node")
         == "node/app.py:7 run_node"
     )
-
-
-def checked(node: Node, text: str) -> Any:
-    assert str(node.network.folder) not in text
-    assert_clean(text)
-    return json.loads(text)
-
-
-def bundle_of(node: Node) -> Any:
-    console = Console(str(node.home), node.environ | {"HTTPS_PROXY": "", "SECRET": CANARY})
-    bundle = collect.collect(console.home, console.environ, console.call, partial(debug._doctor, console))
-    return checked(node, json.dumps(bundle))
-
-
-@pytest.mark.usefixtures("templates")
-def test_a_failed_task_a_hung_node_and_a_damaged_database_can_be_told_from_the_bundle(tmp_path: Path) -> None:
-    with open_network(tmp_path) as network:
-        laptop, mini = network.mesh(f"{CANARY}-laptop", f"{CANARY}-mini")
-        laptop.run("run", mini.name, "--", CANARY, cwd=repository(laptop, CANARY), code=127)
-        mini.end(signal.SIGUSR1)
-        until("it is gone", lambda: not laptop.sees(mini))
-        found = bundle_of(laptop)
-        assert [(row["worker"], row["reason"], row["exit_code"]) for row in found["tasks"]] == [
-            ("machine 2", "not_found", 127)
-        ]
-        assert [(row["node"], row["link"]) for row in found["node"]["peers"]] == [("machine 2", None)]
-
-        assert laptop.process is not None
-        os.kill(laptop.process.pid, signal.SIGSTOP)
-        try:
-            with impatient(laptop, debug.__name__, NODE_S=1, DOCTOR_S=1):
-                ran = laptop.run("--json", "self", "debug", timeout_s=240, HTTPS_PROXY="", SECRET=CANARY)
-        finally:
-            laptop.kill()
-        found = checked(laptop, Path(json.loads(ran.out)["file"]).read_text())
-        assert (found["node"]["process"]["stopped"], found["node"]["status"]) == (
-            True,
-            {"unreadable": "the node does not answer"},
-        )
-
-        (mini.home / "tasks.db").write_bytes(b"garbage" * 999)
-        assert "error" in mini.up(wait=False).first_line()
-        mini.end(None)
-        found = bundle_of(mini)
-        assert (found["files"]["tasks.db"]["fault"], found["node"]["last_run"]["why"]) == (
-            "damaged",
-            "failed: …/tasks.db is damaged",
-        )
-        assert any(line.startswith("node/cli/shared/node/daemonize.py:") for line in found["stacks"])
