@@ -161,7 +161,8 @@ def test_the_hint_after_a_failure_names_all_builds_and_no_other_folder(person: P
 
 
 def test_a_build_with_a_withheld_value_stays_here_and_a_failure_names_the_way_to_send_it(person: Person):
-    top = person.project("held", {}, "dist .env")
+    top = person.project("held", {}, "data dist .env")
+    write(top, {"data/a": "a"})
     write(top, {".env": "URL=https://example.org/v1\n", "dist/b.js": "'https://example.org/v1'"})
     assert "task files --send dist" in person.sh(top, "cat dist/b.js", code=1).err
 

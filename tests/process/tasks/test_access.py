@@ -242,6 +242,8 @@ def test_a_failure_names_what_the_sandbox_hides_and_its_flag(scene: Scene, line:
 
 
 def test_neither_an_agent_nor_isolated_code_learns_what_the_sandbox_hides(scene: Scene):
+    shop = scene.clone("hidden")
+    scene.laptop.run("task", "files", "--ignored", "no", cwd=shop)
     for options, environ in (((), AGENT), (("--isolated",), {})):
-        ran = scene.run(scene.laptop.user, *options, "--", "sh", "-c", "cat ~/data.csv", code=1, **environ)
+        ran = scene.run(shop, *options, "--", "sh", "-c", "cat ~/data.csv", code=1, **environ)
         assert ran.err.endswith("with exit code 1\n")

@@ -12,6 +12,7 @@ from typing import Any
 
 import pytest
 import trio
+from trio.testing import MockClock
 
 from mesh.base.names import NodeId, TaskId
 from node.base.messages.tasks import TIMEOUT_S_MAX, TaskSpec
@@ -19,7 +20,6 @@ from node.inbox.sources.questions import Question
 from node.tasks.requester.given_up import GONE_S, LONG_MS, GivenUpTasks
 from node.tasks.state.task import DECLINED, REQUESTED, AnyMachine, Key, Task
 
-pytestmark = pytest.mark.usefixtures("autojump_clock")
 SPEC = TaskSpec(1, (b"make", b"report"), "", None, None, 60)
 NOW_MS = 10 * LONG_MS
 
@@ -97,7 +97,7 @@ class Requester:
     ids=["away", "no program", "failed", "lost", "declined", "removed"],
 )
 async def test_an_end_is_named_with_a_way_on_and_sent_again_only_if_that_is_safe(
-    tmp_path: Path, task: Task, what: str, advice: str, can_retry: bool
+    tmp_path: Path, autojump_clock: MockClock, task: Task, what: str, advice: str, can_retry: bool
 ):
     node = Requester(tmp_path, task)
     [item] = await node.start()
@@ -109,7 +109,7 @@ async def test_an_end_is_named_with_a_way_on_and_sent_again_only_if_that_is_safe
     assert node.retried == ([task.key] if can_retry else [])
 
 
-async def test_a_dismissed_or_retried_task_is_not_named_after_a_restart(tmp_path: Path):
+async def test_a_dismissed_or_retried_task_is_not_named_after_a_restart(tmp_path: Path, autojump_clock: MockClock):
     first, second = (detached(number, "failed", reason="unreachable") for number in (1, 2))
     retried = detached(3, "refused")
     node = Requester(tmp_path, first, second, retried, replace(retried, key=retried.key.next_attempt, state="done"))
@@ -124,7 +124,7 @@ async def test_a_dismissed_or_retried_task_is_not_named_after_a_restart(tmp_path
     ("any_machine", "advice"), [(None, "hivemesh task cancel"), (AnyMachine(), "remove that machine")]
 )
 async def test_a_task_on_a_machine_that_is_gone_is_named_and_its_end_is_news_again(
-    tmp_path: Path, any_machine: AnyMachine | None, advice: str
+    tmp_path: Path, autojump_clock: MockClock, any_machine: AnyMachine | None, advice: str
 ):
     task = detached(1, "accepted", any_machine=any_machine)
     node = Requester(tmp_path, task, mini="gone")
@@ -140,7 +140,7 @@ async def test_a_task_on_a_machine_that_is_gone_is_named_and_its_end_is_news_aga
     assert item.what.endswith("lost")
 
 
-async def test_a_long_run_without_a_limit_is_named_once(tmp_path: Path):
+async def test_a_long_run_without_a_limit_is_named_once(tmp_path: Path, autojump_clock: MockClock):
     unlimited = replace(SPEC, timeout_s=TIMEOUT_S_MAX)
     long = detached(1, "running", spec=unlimited, started_ms=NOW_MS - LONG_MS)
     young = detached(2, "running", spec=unlimited, started_ms=NOW_MS - LONG_MS + 1)

@@ -171,7 +171,7 @@ async def test_a_cancel_during_the_checkout_keeps_it(tmp_path: Path, monkeypatch
 
 async def test_an_agent_gets_neither_the_persons_workspace_nor_that_of_another_session(tmp_path: Path):
     folder = make(tmp_path / "shop", PLAIN)
-    async with pair(tmp_path, sandbox="off") as two:
+    async with pair(tmp_path) as two:
         for agent in (None, CallingAgent((1, 1), session="one"), CallingAgent((1, 1), session="two")):
             assert (await warm(two, folder, calling_agent=agent))[1] == "x"
         with pytest.raises(Usage, match="--warm needs a git repository"):
