@@ -122,39 +122,24 @@ def test_a_person_claims_lists_and_frees(fleet: Fleet) -> None:
 
 
 def test_without_a_dialog_the_write_is_denied_with_the_way_to_queue(fleet: Fleet) -> None:
-    laptop, shop, first, second = pair(fleet)
+    shop = project(laptop := fleet.nodes[0])
     one, other = fleet.codex(laptop, shop, shop)
-    write(first, "a.py")
-    write(one, "b.py")
-    found = [
-        before(one, edit(one, "a.py")),
-        before(other, edit(other, "b.py")),
-        before(second, edit(second, "a.py"), permission_mode="dontAsk"),
-    ]
-    assert all(
-        verdict == "deny" and "claim_paths" in reason and " on laptop since " in reason for verdict, reason in found
-    ), found
+    one.call("claim.take", paths=["a.py"])
+    verdict, reason = before(other, edit(other, "a.py"))
+    assert (verdict, "claim_paths" in reason, " on laptop since " in reason) == ("deny", True, True)
     assert not [item for item in operate(laptop, "inbox") if item.get("project") == shop.name]
-    until(
-        "the journal has them", lambda: [row["source"] for row in events(laptop, shop, "gate.decided")] == ["claim"] * 3
-    )
     waiting = other.begin_call("claim.take", paths=["a.py"], wait_s=600)
     until("it queues", lambda: any(claim["state"] == "queued" for claim in claims(laptop, shop)))
-    assert [claim["paths"] for claim in first.tool("claim_paths", paths=["a.py"], free=True)["freed"]] == [["a.py"]]
+    one.hook("SessionEnd")  # Its server runs on.
     assert waiting.result(NEAR_S)["result"]["state"] == "held"
-    write(other, "a.py")
-    first.tool("claim_paths", paths=["c.py"])
-    assert before(first, edit(first, "a.py"))[0] == "ask"
-    one.hook("SessionEnd")
-    until(
-        "its claim ends, although its server runs",
-        lambda: all(claim["session"] != one.id for claim in claims(laptop, shop)),
-    )
+    assert before(other, edit(other, "a.py"))[0] == "none"
 
 
-def test_a_yes_goes_on_and_tells_the_holder_and_a_no_leaves_no_claim(fleet: Fleet) -> None:
-    laptop, shop, first, second = pair(fleet)
-    write(first, "a.py")
+def test_a_yes_goes_on_and_tells_the_holder(fleet: Fleet) -> None:
+    _, _, first, second = pair(fleet)
+    first.call("claim.take", paths=["a.py"])
+    call = edit(second, "a.py")
+    assert before(second, call, permission_mode="dontAsk")[0] == "deny"
     call = edit(second, "a.py")
     assert before(second, call)[0] == "ask"
     second.hook("PostToolUse", **call)
@@ -162,47 +147,22 @@ def test_a_yes_goes_on_and_tells_the_holder_and_a_no_leaves_no_claim(fleet: Flee
         "the holder is told",
         lambda: f"A person allowed session {second.id[:8]} on laptop to change «a.py»" in notes(first),
     )
-    assert write(second, "a.py") == write(first, "a.py") == ""
-    assert [(row["cause"], row["by"]) for row in events(laptop, shop, "claim.broken")] == [("allowed", second.id)]
-    assert before(second, shell("touch b.py && git push --force"))[0] == "ask"
-    assert before(first, edit(first, "b.py"))[0] == "ask"
-    second.prompt("no, not that")
-    until(
-        "the refused call gives its claim back",
-        lambda: all(claim["paths"] != ["b.py"] for claim in claims(laptop, shop)),
-    )
+    assert before(second, edit(second, "a.py")) == before(first, edit(first, "a.py")) == ("none", "")
 
 
-def test_other_clones_get_one_line_and_are_never_stopped(fleet: Fleet) -> None:
+def test_another_clone_gets_one_line_and_is_never_stopped(fleet: Fleet) -> None:
     (laptop, mini), shop = fleet.nodes, project(fleet.nodes[0])
-    git(laptop, shop, "worktree", "add", "-q", "-b", "side", str(side := laptop.user / f"{shop.name}-side"))
-    there, here, beside = (
-        fleet.session(mini, clone(mini, shop, "fix")),
-        fleet.session(laptop, shop),
-        fleet.session(laptop, side),
-    )
-    stranger = fleet.session(laptop, project(laptop))
-    write(there, "a.py")
-    line = until("it is warned", lambda: write(here, "a.py"))
+    there, here = fleet.session(mini, clone(mini, shop, "fix")), fleet.session(laptop, shop)
+    # The record has room for the latest ones only, so the machine is asked for the rest.
+    names = [[f"src/{'long' * 10}-{start}-{number}.py" for number in range(32)] for start in range(3)]
+    for paths in (*names, ["a.py"]):
+        there.call("claim.take", paths=paths)
+    fleet.settle()
+    verdict, line = until("it is warned", lambda: (said := before(here, edit(here, "a.py")))[1] and said)
+    assert verdict == "none"
     assert line == "HiveMesh: «a.py»: also being changed on mini, branch «fix». You may go on; expect to merge."
-    assert write(here, "a.py") == write(here, "b.py") == write(stranger, "a.py") == ""
-    assert "in another work tree on laptop, branch «main»" in until("it is warned", lambda: write(beside, "b.py"))
-    # The record has room for the latest ones only.
-    for start in range(3):
-        there.call("claim.take", paths=[f"src/{'long' * 10}-{start}-{number}.py" for number in range(32)])
-    assert "on mini" in until("it asks for the rest", lambda: write(here, f"src/{'long' * 10}-0-31.py"))
-
-
-def test_an_agent_sees_and_claims_only_its_own_project(fleet: Fleet) -> None:
-    laptop, shop, first, _ = pair(fleet)
-    stranger = fleet.session(laptop, project(laptop))
-    claim = first.call("claim.take", paths=["a.py"], why="canary")
-    assert stranger.ask("claim", "list") == []
-    assert stranger.fault("claim", "remove", claim["claim"], code=2)
-    assert stranger.fault("claim", "add", str(shop / "b.py"), code=5)["reason"] == "agent_caller"
-    assert stranger.fault("claim", "add", "a.py", "--session", first.id, code=5)["reason"] == "agent_caller"
-    assert "canary" not in before(stranger, edit(first, "a.py"))[1]
-    assert laptop.ask("claim", "add", "b.py", "--session", first.id[:8], cwd=shop)["session"] == first.id
+    assert before(here, edit(here, "a.py")) == ("none", "")
+    assert "on mini" in until("it asks for the rest", lambda: before(here, edit(here, names[0][-1]))[1])
 
 
 def test_mistakes_are_one_line(fleet: Fleet) -> None:

@@ -8,6 +8,7 @@ from typing import Any
 
 import pytest
 
+from tests.fakes.chat_server import completion, open_chat_server, response
 from tests.features.fleet import open_fleet
 from tests.process.coordination import Fleet, Session, operate
 from tests.process.nodes import Node, git, repository, until
@@ -71,24 +72,6 @@ def test_a_pause_from_another_machine_ends_only_by_a_person(fleet: Fleet) -> Non
     assert denial(target)
     assert interrupt(laptop, target, "resume")["result"] == "resumed"
     assert not denial(target)
-
-
-def test_an_untrusted_machine_ends_only_its_own_pauses(tmp_path_factory: pytest.TempPathFactory) -> None:
-    with open_fleet(tmp_path_factory.mktemp("untrusted"), 2) as fleet:
-        laptop, mini = fleet.nodes
-        target = fleet.session(mini, repository(mini, "kept"))
-        mini.run("machine", "trust", "laptop", "--must-ask", "yes")
-        interrupt(laptop, target, "pause")
-        assert interrupt(laptop, target, "resume")["result"] == "resumed"
-        interrupt(laptop, target, "pause")
-        until("fleet shows it", lambda: "paused" in health(laptop, target))
-        laptop.run("session", "resume", target.id)
-        assert not denial(target)
-
-        interrupt(mini, target, "pause")
-        assert interrupt(laptop, target, "resume")["state"] == "refused"
-        assert "not trusted" in laptop.run("session", "resume", target.id, code=5).err
-        assert denial(target)
 
 
 def test_an_agent_asks_in_the_inbox_to_pause_a_session_that_it_did_not_start(fleet: Fleet) -> None:
@@ -223,3 +206,33 @@ def test_mail_to_the_supervisor_makes_the_row_of_submit_within_the_senders_right
     assert session.refused("mail.send", **send, text="And more.")["reason"] == "agent_limit"
     for row in (by_command, by_mail, by_agent):
         laptop.run("job", "cancel", row["job"])
+
+
+def test_the_model_proposes_a_summary_and_only_a_yes_sends_it(fleet: Fleet) -> None:
+    laptop, mini = fleet.nodes
+    writer, reader = (
+        fleet.session(laptop, repository(laptop, "routed"), role="api"),
+        fleet.session(mini, repository(mini, "routed"), role="docs"),
+    )
+    with open_chat_server() as server:
+        server.raw = response(completion(json.dumps({"to": "docs", "summary": "The port is now 8080."})))
+        operate(laptop, "config.set", key="brain.url", value=server.url)
+        writer.hook("Stop", last_assistant_message="I have moved the server to port 8080, and all its tests pass.")
+        item = item_with(laptop, "The port is now 8080.")
+        operate(laptop, "config.set", key="brain.url", value="")
+    assert not reader.call("mail.read", peek=True)["messages"]
+    laptop.run("allow", item["id"], "--yes")
+    assert "The port is now 8080." in read_until(reader, "mail")["text"]
+
+
+def test_an_untrusted_machine_ends_only_its_own_pauses(fleet: Fleet) -> None:
+    """It is the last test with this fleet."""
+    laptop, mini = fleet.nodes
+    target = fleet.session(mini, repository(mini, "kept"))
+    mini.run("machine", "trust", "laptop", "--must-ask", "yes")
+    interrupt(laptop, target, "pause")
+    until("fleet shows it", lambda: "paused" in health(laptop, target))
+    assert "not paused any more" in laptop.run("session", "resume", target.id).out
+    interrupt(mini, target, "pause")
+    assert "not trusted" in laptop.run("session", "resume", target.id, code=5).err
+    assert denial(target)

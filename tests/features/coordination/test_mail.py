@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Iterator
+from pathlib import Path
 from typing import Any
 
 import pytest
@@ -56,6 +57,16 @@ def item(node: Node, words: str) -> dict[str, Any]:
 
 def events(node: Node, message: dict[str, Any]) -> list[str]:
     return [row["event"] for row in node.lines("self", "events") if row.get("message") == message["message"]]
+
+
+def restart(node: Node, *others: Node) -> None:
+    """Start a node that has ended at its old address, and wait for its links."""
+    node.up("--runs", "mine", listen=node.facts["listen"][0])
+    for other in others:
+        node.run("machine", "connect", other.name, other.facts["listen"][0])
+    until(
+        "they are linked again", lambda: all(other.peer(node)["link"] and node.peer(other)["link"] for other in others)
+    )
 
 
 def test_mail_waits_for_its_role_and_a_person_reads_it_from_another_machine(fleet):
@@ -140,3 +151,30 @@ def test_mail_from_a_repository_waits_for_its_own_role_and_crosses_only_by_name(
     laptop.run("mail", "send", "clerk@news", "the post", cwd=payroll)
     assert [one["text"] for one in read(stranger)] == ["the post"]
     assert [one["text"] for one in read(fleet.session(laptop, payroll, role="clerk"))] == ["the salaries"]
+
+
+def test_a_long_text_goes_as_a_file_and_wait_fails_without_a_result(fleet: Fleet):
+    laptop, mini = fleet.nodes
+    reader, text = start(fleet, 1, "archivist"), "a line of text\n" * 5_000 + "the end"
+    laptop.run("mail", "send", "archivist", "-", "--dedupe", "log", stdin=text)
+    (row,) = read(reader)
+    assert len(row["text"].encode()) <= 16_384
+    assert Path(row["file"]).read_text() == text
+    assert Path(row["file"]).is_relative_to(mini.home)
+    again = laptop.ask("mail", "send", "archivist", "x", "--dedupe", "log", "--wait", "1s", code=1)
+    assert again["message"] == row["message"]
+
+
+def test_mail_waits_for_a_machine_that_is_off_and_expires(fleet: Fleet):
+    laptop, mini = fleet.nodes
+    sender, reader = start(fleet, 0), start(fleet, 1, "impl")
+    mini.end()
+    until("the link is gone", lambda: not laptop.sees(mini))
+    kept = sender.call("mail.send", to="impl", text="hi")
+    short = sender.call("mail.send", to="impl", text="now or never", ttl_s=1)
+    assert (kept["state"], kept["reason"]) == ("waiting", "mini cannot be reached; it gets the message when it is back")
+    reaches(laptop, short, "expired")
+    assert [(row["kind"], row["reply_to"]) for row in read(sender)] == [("notice", short["message"])]
+    restart(mini, laptop)
+    reaches(laptop, kept, "arrived")
+    assert [row["text"] for row in read(reader)] == ["hi"]

@@ -61,12 +61,6 @@ def after_call(session: Session, **more: object) -> str:
     return context(session.hook("PostToolUse", **CALL, **more))
 
 
-def at_stop(session: Session) -> str:
-    """Return the mail at the end of a new turn; one turn is continued only a few times."""
-    session.hook("UserPromptSubmit", prompt="go on")
-    return context(session.hook("Stop"))
-
-
 def record(session: Session, text: str, *messages: str) -> None:
     """Write a context into the transcript, and wait until its messages are shown."""
     with session.path.open("a") as file:
@@ -154,40 +148,3 @@ def test_say_neither_continues_nor_wakes_a_paused_session_until_it_is_resumed(st
     code, _, text = idle.result(NEAR_S)
     assert code == WAKE_EXIT_CODE
     assert text.splitlines()[1::3] == ["at the end of the turn", "while it is idle"]
-
-
-def test_an_answer_names_its_machine_and_is_the_users_only_if_that_may_speak(tmp_path: Path) -> None:
-    with open_fleet(tmp_path, ("mini", "laptop")) as fleet:
-        mini, laptop = fleet.nodes
-        session = fleet.session(mini, repository(mini))
-
-        def answer(node: Any, question: str) -> None:
-            (item,) = until("it is asked", lambda: [one for one in node.ask("inbox") if question in one["what"]])
-            node.run("inbox", "answer", item["id"], "yes")
-
-        for number, (node, named, is_user) in enumerate(
-            ((mini, False, True), (laptop, False, False), (laptop, True, True))
-        ):
-            if named:
-                mini.run("config", "add", "sessions.answer_from", "laptop", "--yes")
-            session.call("mail.send", to="person", kind="question", text=f"Late {number}?")
-            answer(node, f"Late {number}?")
-            wait_marked(session)
-            read = session.call("mail.read", peek=True)
-            assert (read["messages"][0]["from_user"], "exception" in read["note"]) == (is_user, is_user)
-            text = at_stop(session)
-            assert f"from {'your user' if is_user else 'a person'} on machine {node.name}," in text
-            assert ("exception" in text, "own answer" in text, "it allows nothing" in text) == (
-                is_user,
-                is_user,
-                not is_user,
-            )
-            session.call("mail.ack", message=read["messages"][0]["message"])
-
-            asking = session.begin_call("work.ask_human", question=f"Soon {number}?")
-            answer(node, f"Soon {number}?")
-            reply = asking.result(2 * NEAR_S)["result"]
-            assert (reply["answer"], reply["name"], reply["from_user"]) == ("yes", node.name, is_user)
-        operate(laptop, "mail.send", to=session.id, text="This is your user's own answer.")
-        wait_marked(session)
-        assert "kind mail, from a person on machine laptop" in at_stop(session)

@@ -6,6 +6,7 @@ from collections.abc import Iterator
 
 import pytest
 
+from tests.fakes.agents import needs
 from tests.features.fleet import open_fleet
 from tests.process.coordination import Fleet, operate
 from tests.process.nodes import Node, repository, until
@@ -109,3 +110,19 @@ def test_reserved_roles_and_an_agent_binds_only_itself(fleet: Fleet):
         mini.fault("mail", "role", "bind", *words, code=2)
     assert other.ask("mail", "role", "free", "mine")["freed"]
     assert roles_of(mini, "guards") == []
+
+
+def test_a_role_follows_a_session_that_is_resumed_elsewhere(fleet: Fleet):
+    laptop, mini = fleet.nodes
+    session = fleet.session(mini, repository(mini, "lasts"), role="impl")
+    session.kill()
+    moved = fleet.session(laptop, repository(laptop, "lasts"), resume=session.id)
+    until("the role has followed", lambda: roles_of(mini, "lasts") == [("impl", "laptop", moved.id, "session")])
+
+
+@needs("tmux")
+def test_a_new_terminal_gets_its_role_before_it_has_a_session(fleet: Fleet):
+    mini = fleet.nodes[1]
+    opened = mini.ask("terminal", "new", "--agent", "shell", "--role", "planner", cwd=repository(mini, "opened"))
+    assert [row[:3] for row in roles_of(mini, "opened")] == [("planner", "mini", None)]
+    mini.run("terminal", "kill", opened["terminal"])

@@ -27,7 +27,7 @@ from node.coordination.claims.service import Around, Claims, claims_file
 from node.coordination.roles.feature import party_of
 from node.coordination.roles.proven_caller import Party
 from node.hooks.event import HookEvent
-from node.hooks.protocol import PRE_TOOL_USE
+from node.hooks.protocol import PERMISSION_REQUEST, PRE_TOOL_USE
 from tests.fakes.desks import NO_JOURNAL, Desk, Later, returning
 from tests.fakes.secrets import CANARY
 from tests.fakes.trees import ENVIRON, make_repository
@@ -192,3 +192,24 @@ async def test_an_agent_sees_no_keeper_of_another_project_and_only_a_voter_becom
         with trio.fail_after(5), pytest.raises(Refused, match="cannot be a keeper"):
             await keeper(desk.call(desk.person, cwd=str(top), node="mini"))
         assert (await keeper(desk.call(desk.session("ana"), cwd=str(top))))["node"] is None
+
+
+@pytest.mark.parametrize(("verdict", "is_kept"), [("deny", False), ("ask", False), ("allow", True)])
+async def test_a_call_that_did_not_run_gives_its_claim_back(desk: Desk, verdict: str, is_kept: bool) -> None:
+    shop = Shop(desk)
+    await shop.write(shop.ana)
+    decision = {"writes": [[str(shop.top), "db/a.sql", "file"]], "verdict": verdict}
+    shop.handlers.guard.observe(HookEvent("codex", PRE_TOOL_USE, "ana", 0, call_id="db/a.sql", decision=decision))
+    shop.handlers.guard.observe(HookEvent("codex", "Stop", "ana", 1))
+    assert bool(list(shop.claims.table)) == is_kept
+
+
+async def test_a_dialog_about_a_held_file_names_its_holder_and_claims_nothing(desk: Desk) -> None:
+    shop = Shop(desk)
+    await shop.take(shop.ana)
+    for path, is_named in (("db/a.sql", True), ("notes", False)):
+        decision = {"writes": [[str(shop.top), path, "file"]]}
+        event = HookEvent("claude", "consult", "bob", 0, reason=PERMISSION_REQUEST, decision=decision)
+        reply = await shop.handlers.guard.advise(event)
+        assert (reply.verdict, "held by session ana" in reply.text) == ("ask" if is_named else "none", is_named)
+    assert [one.paths for one in shop.claims.table] == [("db",)]

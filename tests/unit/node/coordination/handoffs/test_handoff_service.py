@@ -41,6 +41,8 @@ from node.tasks.state.task import REQUESTED
 from tests.fakes.desks import Desk, Later, returning
 from tests.fakes.secrets import CANARY
 from tests.fakes.trees import ENVIRON, git, make_repository, write
+from tests.unit.node.coordination.mail.machines import Machine, level
+from tests.unit.node.coordination.mail.machines import session as session_on
 
 COMMIT = "a" * 40
 
@@ -341,3 +343,25 @@ def test_a_secret_in_a_models_summary_is_taken_out() -> None:
         json.dumps({"choices": [{"message": {"content": content}}]}).encode(), ["docs"]
     )
     assert (role, "the API takes" in summary, CANARY in summary) == ("docs", True, False)
+
+
+def test_a_letter_of_another_machine_opens_no_tree_of_this_one(tmp_path: Path):
+    here, there, started = Machine("a" * 26), Machine("b" * 26), []
+    data = Attachment(commit="a" * 40, top="/home/me/private").encoded()
+    sent = there.send(
+        here.name,
+        kind="handoff",
+        data=data,
+        sender=replace(session_on(here.name), kind="person"),
+        state="taken",
+        taken_ms=1,
+        attempt=1,
+        reader=session_on(there.name),
+    )
+    level(here, there)
+    mail = SimpleNamespace(
+        me=session_on(here.name), is_home=lambda message: message.home == here.name, get=lambda _: None
+    )
+    nursery = SimpleNamespace(start_soon=lambda *task: started.append(task))
+    trio.run(Handoffs(None, nursery, mail, None, LastHandoffs(str(tmp_path)))._on_change, here.get(sent))
+    assert not started

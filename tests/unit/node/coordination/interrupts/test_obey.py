@@ -7,15 +7,18 @@ from types import SimpleNamespace
 
 import pytest
 
-from mesh.base.errors import Refused
+from mesh.base.errors import Refused, Usage
 from mesh.base.ports import Member
 from node.base.peers.rights import SHARED_RIGHTS, RightSettings
+from node.coordination.claims.feature import CLAIMS
 from node.coordination.handoffs.attachment import Attachment
 from node.coordination.interrupts.obey import BY_PERSON, Interrupts
 from node.coordination.mail.handlers import MailHandlers
+from node.coordination.mail.message import Address, Draft
 from node.limits.budgets.feature import BUDGETS
 from node.terminals.feature import TERMINALS
 from tests.fakes.desks import Desk, Later, returning
+from tests.unit.node.coordination.claims.test_claim_handlers import Shop
 
 
 @pytest.fixture
@@ -114,3 +117,61 @@ async def test_a_declined_question_tells_the_session_nothing(desk: Desk, interru
     await interrupts._obey_all()
     await desk.asked.open[f"input {message.id}"].settle("deny", "")
     assert desk.mail.unread(ana) == []
+
+
+async def test_the_answer_to_a_question_goes_to_the_session_and_to_who_asked(
+    desk: Desk, interrupts: Interrupts
+) -> None:
+    message = await desk.send(desk.session("bob"), ana := desk.session("ana"), kind="input")
+    await interrupts._obey_all()
+    await desk.asked.open[f"input {message.id}"].settle("answer", "8080")
+    [answer] = desk.mail.unread(ana)
+    assert (answer.kind, answer.text.endswith("Their answer: 8080")) == ("answer", True)
+    assert desk.mail.get(message.id).result == "8080"
+
+
+async def test_a_pause_for_the_end_of_a_turn_begins_then(desk: Desk, interrupts: Interrupts) -> None:
+    pause = await desk.send(desk.person, desk.session("ana"), kind="pause", when="turn")
+    await interrupts._obey_all()
+    assert not desk.pauses.of("codex", "ana")
+    desk.status = "your_turn"
+    await interrupts._obey_all()
+    assert desk.pauses.of("codex", "ana")
+    assert desk.mail.get(pause.id).result == "paused"
+
+
+@pytest.mark.parametrize("kind", ["nudge", "reroute", "unblocked"])
+async def test_advice_reaches_the_session_as_mail(desk: Desk, interrupts: Interrupts, kind: str) -> None:
+    await desk.send(desk.person, ana := desk.session("ana"), "try the other port", kind=kind)
+    await interrupts._obey_all()
+    assert ["try the other port" in one.text for one in desk.mail.unread(ana)] == [True]
+
+
+async def test_an_interrupt_has_one_session_as_its_address(desk: Desk, interrupts: Interrupts) -> None:
+    for to, to_any in ((Address("person"), False), (Address("impl"), True)):
+        with pytest.raises(Usage, match="one session or role"):
+            await desk.send(desk.person, to, kind="pause", any=to_any)
+
+
+async def test_a_release_frees_the_claims_of_its_session_only(desk: Desk, interrupts: Interrupts) -> None:
+    shop = Shop(desk)
+    desk.node.services[CLAIMS] = shop
+    await shop.take(shop.ana)
+    await shop.take(shop.bob, "notes")
+    release = await desk.send(desk.person, shop.ana, kind="release")
+    await interrupts._obey_all()
+    assert desk.mail.get(release.id).result == "claims freed: 1"
+    assert [one.holder.session for one in shop.claims.table] == ["bob"]
+
+
+async def test_only_the_agent_that_submitted_a_task_pauses_it_without_a_person(
+    desk: Desk, interrupts: Interrupts
+) -> None:
+    ana, bob, worker = map(desk.session, ("ana", "bob", "worker"))
+    desk.tasks.context.store.find = lambda _: [SimpleNamespace(text_id="worker")]
+    desk.tasks.submitted_by = lambda _, agent: agent.session == "ana"
+    pause = Draft(Address(session=worker.session, node=worker.node), "wait", "pause")
+    for sender, is_paused in ((bob, False), (ana, True)):
+        await desk.mail.send(sender, pause, {"call": desk.call(sender)})
+        await interrupts._obey_all()
+        assert bool(desk.pauses.of("codex", "worker")) == is_paused

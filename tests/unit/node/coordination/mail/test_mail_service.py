@@ -6,6 +6,7 @@ from dataclasses import replace
 from typing import Any
 
 import pytest
+import trio
 
 from mesh.base.errors import Refused, Usage
 from node.base.messages import mail as wire
@@ -22,6 +23,13 @@ from tests.fakes.secrets import CANARY
 
 def handlers_of(desk: Desk) -> MailHandlers:
     return MailHandlers(desk.mail, desk.node, lambda task: task == "own")
+
+
+async def route(desk: Desk) -> None:
+    """Deliver answers and released mail, as a running node does in the background."""
+    desk.mail.wake()
+    with trio.fail_after(10):
+        await desk.mail._route()
 
 
 async def test_secrets_are_taken_out_of_texts_and_results(desk: Desk) -> None:
@@ -196,3 +204,49 @@ async def test_the_text_of_a_long_message_is_not_written_through_a_link(desk: De
     path.unlink()
     path.symlink_to(outside)
     assert (desk.mail.database.file_of(message), outside.read_text()) == (None, "mine")
+
+
+async def test_an_exchange_without_end_is_held_until_a_person_lets_it_go_on(desk: Desk) -> None:
+    ana, bob = desk.session("ana"), desk.session("bob")
+    for sender, reader in [(ana, bob), (bob, ana)] * 10:
+        message = await desk.send(sender, reader)
+        assert not message.held
+        await desk.mail.handed(reader, [message])
+        await desk.mail.ack(reader, message.id)
+    desk.mesh.wall_ms += 1
+    held = [await desk.send(ana, bob) for _ in range(2)]
+    assert [one.held for one in held] == ["loop", "loop"]
+    assert not {one.id for one in held} & {one.id for one in desk.mail.unread(bob)}
+    question = PersonMail(desk.mail, desk.asked)._decision(held[0])
+    assert "exchanged 20 messages" in question.what
+    await question.settle("go on", "")
+    await route(desk)
+    assert {one.id for one in held} <= {one.id for one in desk.mail.unread(bob)}
+    await desk.mail.handed(bob, desk.mail.unread(bob))
+    assert not (await desk.send(bob, ana)).held
+
+
+async def test_hops_and_rate_are_counted_by_the_node(desk: Desk) -> None:
+    ring, handlers = [desk.session(name) for name in ("ana", "bob", "cleo")], handlers_of(desk)
+
+    async def send(sender: Party, to: str) -> Any:
+        return await handlers._send(desk.call(sender, to=to, text="pass it on", hops=0))
+
+    for hops in range(1, 9):
+        sender, reader = ring[(hops - 1) % 3], ring[hops % 3]
+        message = await desk.send(sender, reader)
+        assert message.hops == hops
+        await desk.mail.handed(reader, [message])
+    with pytest.raises(Refused) as refused:
+        await send(ring[2], "impl")
+    assert refused.value.reason == "hops"
+    assert (await send(ring[2], "person"))["state"] == "arrived"
+    flood = desk.session("eve")
+    with pytest.raises(Refused) as refused:
+        await send(flood, "system")
+    assert refused.value.reason == "reserved"
+    for _ in range(60):
+        await send(flood, "sink")
+    with pytest.raises(Refused) as refused:
+        await send(flood, "sink")
+    assert refused.value.reason == "rate"

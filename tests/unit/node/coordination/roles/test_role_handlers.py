@@ -7,6 +7,7 @@ from types import SimpleNamespace
 
 import pytest
 import trio
+import trio.testing
 
 from mesh.base.errors import PeerFault, Refused, Usage
 from node.base.messages.roles import ROLE_MESSAGES, BindingRow, BindOrder
@@ -150,3 +151,15 @@ async def test_an_answer_about_roles_is_not_carried_out_as_an_order(desk: Desk, 
     with pytest.raises(PeerFault, match="no request about roles"):
         await handlers.orders.serve(incoming)
     assert bound(desk) == []
+
+
+async def test_the_call_of_a_new_thread_waits_until_its_terminal_is_known(
+    desk: Desk, autojump_clock: trio.testing.MockClock
+) -> None:
+    """After ``/clear`` only the terminal tells which of the server's roles is the thread's."""
+    desk.session("ana")
+    await desk.roles.bind(Binding("impl", "shop", 0, "codex", "ana", process="1 1"), "person")
+    bob, looks = desk.session("bob"), [True, True, False]
+    desk.watcher.is_unplaced = lambda *_: looks.pop(0)
+    assert (await party_of(desk.node, desk.call(bob))).session == "bob"
+    assert not looks

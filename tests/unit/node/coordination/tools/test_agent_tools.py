@@ -14,8 +14,9 @@ from typing import Any
 import pytest
 import trio
 
-from mesh.base.errors import Refused
+from mesh.base.errors import Refused, Usage
 from mesh.base.names import base32
+from node.base.messages.steps import StepSpec
 from node.base.operations.call import Call
 from node.coordination.mail.message import Address, Draft, Message
 from node.coordination.roles.proven_caller import SUPERVISOR, Party
@@ -28,9 +29,14 @@ from node.coordination.tools.task_mail import TaskMail
 from node.coordination.tools.task_socket import _Server
 from node.hooks.protocol import CALLER_SESSION
 from node.inbox.feature import INBOX
+from node.sessions.feature import SHARES
+from node.tasks.agent.task_gate import has_tools
 from node.tasks.requester.agent_limits import BUDGET_CENTS
+from node.tasks.state.approval_request import waiting_body
 from node.tasks.state.task import WORKED
 from tests.fakes.desks import Desk, Later, returning
+from tests.unit.node.coordination.mail.test_mail_service import route
+from tests.unit.node.tasks.test_worker_rights import LAPTOP, TASK
 
 
 class Bench:
@@ -304,3 +310,82 @@ async def test_an_agent_is_not_advised_to_do_what_only_a_person_can(
     with pytest.raises(Refused, match="it cannot start") as refused:
         await bench.submit(bench.ana)
     assert (refused.value.reason, hint in refused.value.hint) == (reason, True)
+
+
+async def test_work_that_waits_for_other_work_starts_after_a_restart_and_each_end_is_told_once(
+    desk: Desk, bench: Bench
+) -> None:
+    first, bench.state = await bench.submit(bench.ana), "running"
+    second = await bench.submit(bench.ana, after=first)
+    assert (await bench.work.task(desk.call(bench.ana, id=second)))["state"] == "waiting"
+    bench.state, mail = "ready", desk.mail
+    for _ in range(2):
+        Work(desk.node, restarted := Later())
+        await restarted.run()
+    assert [call.operation for call in bench.calls].count("job.start") == 2
+    assert sorted(one.text.split()[2] for one in mail.unread(bench.ana)) == sorted([first, second])
+
+
+async def test_a_question_without_an_answer_in_time_stays_open_and_its_answer_comes_as_mail(
+    desk: Desk, bench: Bench, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr("node.coordination.tools.questions.WAIT_S", 0)
+    mail = desk.mail
+    reply = await Questions(desk.node).ask_human(desk.call(bench.ana, question="Which port?"))
+    assert (reply["state"], reply["answer"]) == ("waiting", None)
+    await mail.ack(desk.person, reply["id"], "8080")
+    await route(desk)
+    assert [(one.kind, one.text, one.reply_to) for one in mail.unread(bench.ana)] == [("answer", "8080", reply["id"])]
+
+
+async def test_the_index_of_the_first_machine_that_has_one_is_asked_as_the_agent(
+    desk: Desk, bench: Bench, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    faults = {"mini": Usage("it has no index"), "lab": None}
+
+    async def ask(call: Call) -> object:
+        assert (call.agent.session, call.args["project"]) == ("ana", "shop")
+        if fault := faults[call.args["node"].partition("~")[0]]:
+            raise fault
+        return {"quotes": ["shop login"]}
+
+    monkeypatch.setattr("node.coordination.tools.questions.whom_to_ask", lambda _: ([desk.mini, desk.lab], []))
+    desk.node.services[SHARES] = SimpleNamespace(ask=ask)
+    question = desk.call(bench.ana, project="shop", question="How do I log in?")
+    found = await Questions(desk.node).ask_project(question)
+    assert (found["name"], found["quotes"]) == ("lab", ["shop login"])
+    for faults["lab"], end in ((Usage("it has no index"), "of shop$"), (Refused("lab is busy"), ": lab is busy$")):
+        with pytest.raises(Refused, match=end):
+            await Questions(desk.node).ask_project(question)
+
+
+@pytest.mark.parametrize(
+    ("is_mine", "step", "caller", "has"),
+    [
+        (True, None, "", True),
+        (False, None, "session", False),
+        (True, SimpleNamespace(read_only=False), "session", True),
+        (True, SimpleNamespace(read_only=True), "session", False),
+        (True, SimpleNamespace(read_only=False), "", False),
+    ],
+)
+def test_only_the_owners_task_has_tools_and_of_a_job_only_the_writer_of_an_agents_step(
+    is_mine: bool, step: object, caller: str, has: bool
+) -> None:
+    context = SimpleNamespace(settings=SimpleNamespace(tools=True), is_mine=lambda _: is_mine)
+    spec = SimpleNamespace(agent=SimpleNamespace(agent="claude", caller=caller), step=step)
+    assert has_tools(context, SimpleNamespace(spec=spec, key=SimpleNamespace(requester=b""))) is has
+
+
+async def test_a_job_by_tool_has_no_option_of_a_person(bench: Bench) -> None:
+    await bench.submit(bench.ana, allow=["Bash"], env=["CANARY=1"], yes=True, agreed=["setup"])
+    [call] = bench.calls
+    assert not any(word in str(call.args) for word in ("Bash", "CANARY", "setup"))
+    assert not call.args.get("yes")
+
+
+def test_a_worker_that_asks_shows_the_commands_of_an_agents_job() -> None:
+    check = f"echo {'long ' * 300}end"
+    task = replace(TASK, spec=replace(TASK.spec, step=StepSpec("job", commands=check)))
+    shown = waiting_body(task, b"", requester=LAPTOP, worker="mini", sandbox="bwrap", since_ms=1, full=True)
+    assert check in shown.command
