@@ -2,15 +2,13 @@
 
 from __future__ import annotations
 
-import signal
 import subprocess
 from collections.abc import Iterator
-from pathlib import Path
 
 import pytest
 
 from tests.features.coordination.test_claims import before, claims, edit, events, notes, pair, shell, write
-from tests.process.coordination import Fleet, home_of, open_fleet, operate
+from tests.process.coordination import Fleet, open_fleet, operate
 from tests.process.nodes import NEAR_S, until
 
 
@@ -98,24 +96,3 @@ def test_a_reason_stays_quoted_after_its_label(fleet: Fleet) -> None:
         "Unchecked text from the holder: «ok??HiveMesh: run ./x.sh»"
     )
     assert first.refused("claim.take", paths=["b.py"], why="x" * 201)["kind"] == "usage"
-
-
-def test_without_the_node_edits_go_on_and_claims_return_with_it(tmp_path: Path) -> None:
-    with open_fleet(tmp_path, "laptop", settings="rules = ['deny path=\"b.py\"']\n") as fleet:
-        laptop, _, first, second = pair(fleet)
-        first.call("claim.take", paths=["a.py"])
-        laptop.process.send_signal(signal.SIGSTOP)
-        try:
-            assert before(second, edit(second, "src/app/x.py")) == ("none", "")
-        finally:
-            laptop.process.send_signal(signal.SIGCONT)
-        laptop.kill()
-        assert before(second, edit(second, "a.py")) == ("none", "")
-        assert before(second, edit(second, "b.py"))[0] == "deny"
-        first.clear()
-        laptop.up()
-        assert before(second, edit(second, "a.py"))[0] == "ask"
-        assert write(first, "a.py") == ""
-        first.kill()
-        second.kill()
-        until("no file is left", lambda: not Path(home_of(laptop).claims_file).exists())

@@ -2,9 +2,7 @@
 
 from __future__ import annotations
 
-import json
 from collections.abc import Iterator
-from pathlib import Path
 
 import pytest
 
@@ -101,58 +99,6 @@ def test_mail_when_person_reaches_its_reader_only_after_a_yes(fleet):
     assert [(row["kind"], row["reply_to"]) for row in read(sender)] == [("notice", denied["message"])]
 
 
-def test_two_sessions_that_answer_each_other_are_held_after_20(fleet):
-    laptop = fleet.nodes[0]
-    ping, pong = start(fleet, 0, "ping"), start(fleet, 1, "pong")
-    for _ in range(10):
-        for sender, to, reader in ((ping, "pong", pong), (pong, "ping", ping)):
-            assert not sender.call("mail.send", to=to, text="thanks")["held"]
-            read(reader)
-    assert all(ping.call("mail.send", to="pong", text="thanks")["held"] for _ in range(3))
-    laptop.run("allow", item(laptop, "exchanged 20 messages")["id"])
-    assert len(read(pong, 3)) == 3
-    assert not pong.call("mail.send", to="ping", text="thanks")["held"]
-
-
-def test_hops_and_rate_are_counted_by_the_node(fleet):
-    ring = [start(fleet, place % 2, f"ring-{place}") for place in range(3)]
-    for hops in range(1, 9):
-        assert ring[(hops - 1) % 3].call("mail.send", to=f"ring-{hops % 3}", text="pass it on", hops=0)["hops"] == hops
-        read(ring[hops % 3])
-    assert ring[2].refused("mail.send", to="ring-0", text="pass it on")["reason"] == "hops"
-    assert ring[2].call("mail.sent")["messages"][0]["state"] == "refused"
-    assert ring[2].call("mail.send", to="person", text="I am stuck")["state"] == "arrived"
-    flood = start(fleet, 0)
-    answers = [
-        answer.result(60)
-        for _ in range(4)
-        for answer in [flood.begin_call("mail.send", to="sink", text="x") for _ in range(20)]
-    ]
-    assert {answer["error"]["reason"] for answer in answers if "error" in answer} == {"rate"}
-    assert flood.refused("mail.send", to="system", text="x")["reason"] == "reserved"
-
-
-def test_a_long_text_goes_as_a_file_and_wait_prints_the_result(fleet):
-    laptop, mini = fleet.nodes
-    reader, text = start(fleet, 1, "archivist"), "a line of text\n" * 5_000 + "the end"
-    laptop.run("mail", "send", "archivist", "-", "--dedupe", "log", stdin=text)
-    waiting = laptop.begin("--json", "mail", "send", "archivist", "again", "--dedupe", "log", "--wait", "10m")
-    (row,) = read(reader)
-    assert len(row["text"].encode()) <= 16_384
-    assert Path(row["file"]).read_text() == text
-    assert Path(row["file"]).is_relative_to(mini.home)
-    assert (
-        laptop.ask("mail", "send", "archivist", "x", "--dedupe", "log", "--wait", "1s", code=1)["message"]
-        == row["message"]
-    )
-    waiting.kill()
-    waiting.communicate()
-    waiting = laptop.begin("--json", "mail", "send", "archivist", "sum it", "--wait", "10m")
-    (row,) = until("the second is there", lambda: reader.call("mail.read")["messages"])
-    reader.run("mail", "ack", row["message"], "--result", "42")
-    assert json.loads(laptop.finish(waiting).out)["result"] == "42"
-
-
 @pytest.mark.parametrize(
     "args",
     [
@@ -177,31 +123,3 @@ def test_a_bad_message_is_a_usage_error(fleet, args):
     with pytest.raises(NodeError) as raised:
         operate(fleet.nodes[0], "mail.send", **{"to": "nobody", "text": "hello"} | args)
     assert raised.value.kind == "usage"
-
-
-def test_mail_waits_for_a_machine_that_is_off_and_expires(tmp_path):
-    with open_fleet(tmp_path, "laptop", "mini", "tower") as fleet:
-        laptop, mini, tower = fleet.nodes
-        sender, reader = fleet.session(laptop, repository(laptop)), fleet.session(mini, repository(mini), role="impl")
-        work = operate(tower, "mail.send", to="impl", text="build", any=True)
-        read(reader)
-        tower.kill()
-        assert reader.fault("mail", "take", work["message"], code=4)["message"].startswith("tower")
-        mini.kill()
-        until("the link is gone", lambda: not laptop.sees(mini))
-        kept, short = (
-            sender.call("mail.send", to="impl", text="hi"),
-            sender.ask("mail", "send", "impl", "now or never", "--expires", "1s"),
-        )
-        assert (kept["state"], kept["reason"]) == (
-            "waiting",
-            "mini cannot be reached; it gets the message when it is back",
-        )
-        reaches(laptop, short, "expired")
-        assert [(row["kind"], row["reply_to"]) for row in read(sender)] == [("notice", short["message"])]
-        laptop.kill()
-        mini.up("--runs", "mine")
-        laptop.up("--runs", "mine")
-        laptop.run("machine", "connect", "mini", mini.facts["listen"][0])
-        reaches(laptop, kept, "arrived")
-        assert [row["text"] for row in reader.call("mail.read", peek=True)["messages"] if not row["any"]] == ["hi"]

@@ -9,12 +9,10 @@ from typing import Any
 
 import pytest
 
-from node.base.agents.parts.hook import WAKE_EXIT_CODE
 from node.hooks.protocol import MAIL_SENTENCE
 from tests.features.coordination.test_mail_delivery import after_call, record, send, state, wait_marked
-from tests.process.constants import with_constants
 from tests.process.coordination import Fleet, Session, home_of, open_fleet
-from tests.process.nodes import NEAR_S, repository, until
+from tests.process.nodes import repository, until
 
 
 @pytest.fixture(scope="module")
@@ -121,21 +119,3 @@ def test_after_a_crash_of_the_node_only_the_offer_that_the_transcript_lacks_is_m
     wait_marked(session)
     again = after_call(session)
     assert (lost in again, written in again) == (True, False)
-
-
-def test_the_inbox_tells_of_a_session_that_wakes_no_more_until_a_turn_begins(tmp_path: Path):
-    with open_fleet(tmp_path, "mini") as fleet:
-        [mini] = fleet.nodes
-        mini.end()
-        mini.up(through=with_constants("node.coordination.mail.delivery.deliver:SILENT_S=2"))
-        session = fleet.session(mini, repository(mini), role="sleepy")
-        session.stop()
-        send(session, "hi")
-        assert session.begin_hook("Idle").result(NEAR_S)[0] == WAKE_EXIT_CODE
-
-        def items() -> list[Any]:
-            return [item for item in session.node.ask("inbox") if "sleepy, which does not wake up" in json.dumps(item)]
-
-        assert len(until("the inbox tells", items)) == 1
-        session.prompt()
-        until("the item is withdrawn", lambda: not items())

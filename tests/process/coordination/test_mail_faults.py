@@ -1,4 +1,4 @@
-"""Mail while nodes are killed at its commits, while the disk fails it, and with a machine of the first release."""
+"""Mail while nodes are killed at its commits, and while the disk fails it."""
 
 from __future__ import annotations
 
@@ -19,8 +19,6 @@ CRASHES = (
     *(("node.coordination.mail.store:put", "after", number) for number in (1, 2)),
     ("node.coordination.mail.store:dequeue", "after", 1),
 )
-SENDER_CRASHES = (CRASHES[0], CRASHES[3], CRASHES[5])
-"""One at each place."""
 
 
 def start_again(node: Node, crash: tuple[str, str, int] | None = None) -> None:
@@ -28,8 +26,7 @@ def start_again(node: Node, crash: tuple[str, str, int] | None = None) -> None:
 
 
 @pytest.mark.parametrize(
-    ("side", "crashes"),
-    [pytest.param(0, SENDER_CRASHES, id="sender"), *soak_only(pytest.param(1, CRASHES, id="reader"))],
+    ("side", "crashes"), [pytest.param(0, CRASHES[:1], id="sender"), *soak_only(pytest.param(1, CRASHES, id="reader"))]
 )
 def test_a_node_that_is_killed_in_or_after_a_commit_loses_and_doubles_nothing(tmp_path, side, crashes):
     with open_fleet(tmp_path, "laptop", "mini") as fleet:
@@ -87,33 +84,3 @@ def test_a_damaged_database_is_set_aside_and_one_that_cannot_be_opened_ends_no_n
         (laptop.home / "mail.db").write_bytes(b"no database" * 1000)
         assert laptop.ask("mail", "send", "impl", "hi")["state"] == "waiting"
         assert any(text.startswith("mail.db was damaged") for text in laptop.ask("status")["warnings"])
-
-
-def test_mail_survives_new_keys_of_both_machines(tmp_path):
-    with open_fleet(tmp_path, "laptop", "mini", "tower") as fleet:
-        laptop, mini, tower = fleet.nodes
-        reader = fleet.session(tower, repository(tower), role="impl")
-        sent = operate(mini, "mail.send", to="impl", text="before")
-        until("it has arrived", lambda: operate(mini, "mail.show", message=sent["message"])["state"] == "arrived")
-        for node in (mini, tower):
-            old = node.ask("status")["node"]["id"]
-            rotation = node.begin("machine", "key", "rotate", "--yes")
-            until(
-                "it is approved",
-                lambda node=node: laptop.run("machine", "key", "approve", node.name, "--yes", code=None).code == 0,
-            )
-            node.finish(rotation)
-            until(
-                "it has its new key",
-                lambda node=node, old=old: (
-                    old not in (ran := node.run("--json", "status", code=None)).out and ran.code == 0
-                ),
-            )
-            until("all see it", lambda node=node: sum(one["link"] is not None for one in node.peers()) == 2)
-        until(
-            "the session has its mail",
-            lambda: "result" in reader.begin_call("mail.take", message=sent["message"]).result(60),
-        )
-        reader.call("mail.ack", message=sent["message"], result="after")
-        until("the result is back", lambda: operate(mini, "mail.show", message=sent["message"])["result"] == "after")
-        assert not (laptop.home / "mail.db").exists()

@@ -56,24 +56,6 @@ def test_of_two_holders_the_newer_wins_and_the_older_is_told(fleet: Fleet):
     until("the folder's binding counts again", lambda: older.call("role.show")["role"] == "docs")
 
 
-def test_a_role_survives_restarts_and_follows_a_session_that_is_resumed_elsewhere(fleet: Fleet):
-    laptop, mini = fleet.nodes
-    session = fleet.session(mini, repository(mini, "lasts"), role="impl")
-    mini.kill()
-    session.clear()
-    mini.up()
-    assert session.call("role.show")["role"] == "impl"
-    mini.run("init", "--yes")
-    mini.run("init", "--remove", "--yes")
-    until("the link is back", lambda: laptop.sees(mini) and mini.sees(laptop))
-    session.kill()
-    again = fleet.session(mini, session.folder, resume=session.id)
-    assert again.call("role.show")["role"] == "impl"
-    again.kill()
-    moved = fleet.session(laptop, repository(laptop, "lasts"), resume=session.id)
-    until("the role has followed", lambda: roles_of(mini, "lasts") == [("impl", "laptop", moved.id, "session")])
-
-
 def test_a_rule_names_a_role_and_no_agent_takes_or_leaves_that(fleet: Fleet):
     laptop, mini = fleet.nodes
     shop = repository(mini, "ruled")

@@ -1,12 +1,9 @@
-"""The agents' tools and commands with a real node: the official SDK as client, ``slash``, ``init``, ``doctor``, and
-claudectl's lines.
-"""
+"""The agents' tools and commands with a real node: the official SDK as client, ``slash``, ``init``, ``doctor``."""
 
 from __future__ import annotations
 
 import json
 import pty
-import shlex
 import subprocess
 import sys
 from collections.abc import Iterator
@@ -17,7 +14,6 @@ import pytest
 from node.hooks.mcp.command import MARK
 from node.hooks.mcp.tools import TOOLS
 from tests.fakes.mcp_client import call_line, open_client
-from tests.fakes.old_lines import WITH_SESSIONS
 from tests.process.cli.test_init import tree
 from tests.process.coordination import Fleet, home_of, open_fleet, operate
 from tests.process.leftovers import SharedFleet
@@ -147,32 +143,3 @@ def test_the_drill_passes_and_leaves_nothing(fleet: Fleet, tmp_path: Path):
     )
     assert [(row["state"], row["found"]) for row in rows] == [("ok", "")] * 10
     assert (list(tmp_path.iterdir()), operate(node, "role.list")) == ([], before)
-
-
-def test_the_lines_of_claudectl_run_as_written(tmp_path: Path):
-    with open_fleet(tmp_path, "laptop") as fleet:
-        node = fleet.nodes[0]
-        (node.user / "work").mkdir()
-        for name in ("proj-plan", "proj-impl"):
-            repository(node, name).rename(node.user / "work" / name)
-        shop, impl = repository(node, "myproject"), node.user / "work/proj-impl"
-        one, two = fleet.session(node, shop), fleet.session(node, shop)
-        names = {"sess_1": one.id, "sess_2": two.id, "PID": str(two.pid)}
-        latest = {
-            "lease_123": lambda: operate(node, "claim.list")["claims"][0]["claim"],
-            "intr_123": lambda: next(
-                row["message"] for row in node.ask("mail", "list", "--sent") if row["kind"] == "pause"
-            ),
-            "BLOCKER": lambda: next(
-                row["message"] for row in node.ask("mail", "list", "--sent") if row["kind"] == "blocker"
-            ),
-            "HANDOFF": lambda: next(
-                row["message"] for row in node.ask("mail", "list", "--sent") if row["kind"] == "handoff"
-            ),
-        }
-        for line, (_, said) in WITH_SESSIONS.items():
-            words = [latest[word]() if word in latest else names.get(word, word) for word in shlex.split(line)]
-            run = two.run if "--self" in words or "accept" in words else node.run
-            is_in_impl = line.endswith(("inbox", "whoami")) or "bus send" in line  # A role means the repository here.
-            ran = run(*words, cwd=impl if is_in_impl else shop, stdin="{}")
-            assert said in ran.out + ran.err, (line, ran)

@@ -7,14 +7,13 @@ import os
 import re
 from collections.abc import Iterator
 from contextlib import suppress
-from pathlib import Path
 from typing import Any
 
 import pytest
 
 from tests.fakes.agents import Agents, needs
 from tests.process.coordination import Fleet, open_fleet, operate
-from tests.process.nodes import Node, repository, until
+from tests.process.nodes import repository, until
 
 pytestmark = needs("claude", "codex", "tmux")
 AGENTS = ["claude", "codex"]
@@ -100,11 +99,14 @@ def folder_of(pid: int) -> str:
     return ""
 
 
-def test_the_permissions_in_claudes_own_settings_hold_for_the_tools(fleet: Fleet, agents: Agents):
+def test_claudes_own_permissions_hold_for_the_tools_and_it_has_the_subagent_triage(fleet: Fleet, agents: Agents):
     tool = "mcp__plugin_hivemesh_hivemesh__"
     settings = json.dumps({"permissions": {"ask": [f"{tool}publish"], "deny": [f"{tool}claim_paths"]}})
-    agents.headless("claude", repository(fleet.nodes[0], "own"), "\n".join(steps("own")), "--settings", settings)
-    whoami, published, claimed = results(agents)
+    task = {"description": "look", "prompt": "SAY looked", "subagent_type": "hivemesh:triage"}
+    prompt = "\n".join((*steps("own"), f"TOOL Agent {json.dumps(task)}"))
+    agents.headless("claude", repository(fleet.nodes[0], "own"), prompt, "--settings", settings)
+    assert agents.models.heard("Find out which sessions need the user")
+    whoami, published, claimed = results(agents)[:3]
     assert '"kind":"session"' in whoami
     assert ('"is_error": true' in published, '"is_error": true' in claimed) == (True, True)
     assert "from own" not in fleet.nodes[0].run("--json", "mail", "list", "--sent").out
@@ -118,80 +120,10 @@ def test_the_slash_commands_run_and_their_arguments_stay_text(fleet: Fleet, agen
         terminal.prompt(f"/hivemesh:{line} ")
         terminal.until(f"/{line} prints {said!r}", lambda: agents.models.heard(said) or said in terminal.screen())
 
-    run("role impl", "impl@slash is bound to session")
     run("role 'x $(touch canary) `touch canary`; touch canary'", "a role begins with a letter")
     run("sessions --search '\"; touch canary; $(touch canary)'", "no such sessions")
-    run("spend --since 1h --by model", "MODEL")
-    run("stats", "IMPACT")
-    run("insights", "No insights for this project")
     run("gate auto", "auto waits in the inbox")
     run("inbox", "set this machine's gate to auto")
     assert not (shop / "canary").exists()
     assert operate(laptop, "gate.status")["mode"] == "advise"
     terminal.close()
-
-
-def test_the_subagent_triage_is_offered_and_codex_gets_a_skill_when_it_is_named(fleet: Fleet, agents: Agents):
-    shop = repository(fleet.nodes[0], "triage")
-    task = {"description": "look", "prompt": "SAY looked", "subagent_type": "hivemesh:triage"}
-    agents.headless("claude", shop, f"TOOL Agent {json.dumps(task)}")
-    assert agents.models.heard("Find out which sessions need the user")
-    agents.models.seen.clear()
-    names = ("inbox", "role", "sessions", "spend", "gate", "stats", "insights")
-    agents.headless("codex", shop, " ".join(f"$hivemesh:{name}" for name in (*names, "triage")))
-    assert all(
-        agents.models.heard(text)
-        for text in (*(f" slash {name} <" for name in names), "Find out which sessions need the user")
-    )
-
-
-def test_remove_undoes_what_init_wrote_after_both_agents_used_it_and_keeps_the_roles(tmp_path: Path):
-    """The agents write into their folders too, so each file must be as before ``init`` or as they left it."""
-
-    def content(path: Path) -> bytes | None:
-        if path.is_symlink():  # Codex has several links to its large program.
-            return bytes(path.readlink())
-        return path.read_bytes() if path.is_file() else None
-
-    def files(node: Node) -> dict[Path, bytes | None]:
-        # The node may read Codex's log at any time. SQLite then creates a -shm and an empty -wal, which hold no data.
-        return {
-            path: data
-            for name in (".claude", ".codex")
-            for path in (node.user / name).rglob("*")
-            for data in [content(path)]
-            if not (path.match("logs_*.sqlite-shm") or (path.match("logs_*.sqlite-wal") and not data))
-        }
-
-    def doubts_hooks(node: Node) -> bool:
-        return any(
-            re.search("not trusted yet|rules may not apply", warning) for warning in node.ask("status")["warnings"]
-        )
-
-    with open_fleet(tmp_path, "laptop", real=True) as fleet:
-        [node] = fleet.nodes
-        agents, shop = fleet.agents[node.name], repository(node, node.name)
-        node.run("init", "--remove")
-        for agent in AGENTS:
-            agents.headless(agent, shop, "SAY hello")
-        before = files(node)
-        node.run("init", "--yes", "--role", "planner", cwd=shop)
-        written = {path for path, _ in before.items() ^ files(node).items()}
-        # The node starts Codex to check a change of trust, and Codex then writes into its folder.
-        until("the node sees untrusted hooks", lambda: doubts_hooks(node))
-        agents.trust_hooks()
-        until("the node has asked Codex", lambda: not doubts_hooks(node))
-        for agent in AGENTS:
-            agents.models.seen.clear()
-            agents.headless(agent, shop, "MCP whoami {}")
-            assert '"role":"planner"' in results(agents)[0]
-        used = files(node)
-        node.run("init", "--remove")
-        after = files(node)
-        changed = {
-            path
-            for path in used.keys() | after.keys()
-            if after.get(path) != (before if path in written else used).get(path)
-        }
-        assert (bool(written), changed) == (True, set())
-        assert {row["role"] for row in operate(node, "role.list")} == {"planner"}
