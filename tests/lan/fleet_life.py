@@ -15,13 +15,12 @@ from random import Random
 
 from node.base.operations.caller import AGENT_MARKS
 from tests.lan.lab import Lab, open_lab
+from tests.lan.test_first_day import FULL_SCREEN, SLOW_S, find
 from tests.process.nodes import Network, Node, git, repository, until
 from tests.process.terminals import ask, enter, open_terminal_network, power_off, wait_for
 from tests.process.tui import Window, open_window
 from tests.released.installation import Installation
 
-SLOW_S = 300
-FULL_SCREEN = "Ctrl-b ? help"
 HOSTS = ("laptop", "mini", "nas", "gpu", "tower")
 SCRIPTED_HOSTS = ("vm1", "vm2", "vm3")
 WAIT_S = 90
@@ -78,16 +77,7 @@ def printed(text: str, pattern: str) -> list[str]:
     return shlex.split(found[1])
 
 
-def find(window: Window, pattern: str) -> re.Match[str]:
-    """Wait for a text, wherever its lines are broken."""
-    try:
-        return until(pattern, lambda: re.search(pattern, " ".join(window.text().split())), SLOW_S)
-    except AssertionError as missing:
-        missing.add_note(window.text())
-        raise
-
-
-def exchange_digits(*windows: Window) -> list[str]:
+def exchange_digits(*windows: Window, chooses: bool = False) -> list[str]:
     """Return the questions that were answered."""
     undecided = list(windows)
     answered = ["digits"] * len(windows)
@@ -106,7 +96,7 @@ def exchange_digits(*windows: Window) -> list[str]:
     until("each machine has chosen the other", choose, SLOW_S)
     digits = [find(window, r"type on \w+: (\d+ \d+) .* type here")[1] for window in windows]
     for window, typed in zip(windows, reversed(digits), strict=True):
-        window.keys(typed, "Enter")
+        window.keys(*["c", "Enter"] * chooses, typed, "Enter")
     return answered
 
 

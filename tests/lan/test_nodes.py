@@ -4,7 +4,8 @@ from __future__ import annotations
 
 from pathlib import Path
 
-from tests.lan.machines import Machine, join, linked, open_lan
+from tests.fakes.screens import choose, digits_of, wrong_digits
+from tests.lan.machines import Machine, join, linked, open_lan, pair_by_digits
 from tests.process.nodes import until
 
 
@@ -51,3 +52,22 @@ def test_eight_characters_pair_two_machines_of_one_lan(tmp_path: Path) -> None:
         assert len(code.replace("-", "")) == 8
         assert mini.ask("join", code)["via"] == "studio"
         until("they are linked", lambda: linked(studio, mini))
+
+
+def test_digits_pair_two_machines_and_a_stranger_with_a_known_name_gets_nowhere(tmp_path: Path) -> None:
+    """The stranger is listed like any other, marked where the name is a member's."""
+    with open_lan(tmp_path, "studio", "mini", "rogue") as (_, (studio, mini, rogue)):
+        studio.up()
+        rogue.up("--name", "mini")
+        with studio.screen() as here, rogue.screen() as stranger:
+            choose(stranger, "studio")
+            choose(here, "mini")
+            shown = digits_of(here, stranger)
+            stranger.say(shown[0])
+            # What its person reads off the right machine's screen, which shows no such number.
+            here.say(wrong_digits(*shown))
+            assert [screen.end()[1]["error"]["reason"] for screen in (here, stranger)] == ["wrong_digits"] * 2
+        assert studio.ask("machine", "list") == []
+        pair_by_digits(studio, mini.up())
+        with studio.screen() as here, rogue.screen() as stranger:
+            assert "in your mesh" in here.until("found", name="mini")["warning"]

@@ -14,6 +14,7 @@ from pathlib import Path
 
 import pytest
 
+from node.base.system.free_space import RESERVE_STARTS
 from tests.process.nodes import Network, Node, git, open_network, repository, until
 
 SMALL_BYTES = 256 << 20
@@ -143,6 +144,31 @@ def test_a_first_start_on_a_full_and_on_a_read_only_disk_says_so_and_a_later_one
         on_disk(node, "mount", "-o", "remount,rw", str(node.home))
         up(node)
         assert node.ask("status")["mesh"]["members"] == 1
+
+
+@pytest.mark.skipif(os.geteuid() != 0, reason="only root may mount a small disk")
+def test_a_node_starts_on_a_full_disk_and_frees_space(network: Network) -> None:
+    node, worker = network.node("filled"), network.node("printer").up("--runs", "mine")
+    with private_disk(node):
+        up(node)
+        worker.ask("join", node.ask("invite", "--trust")["link"])
+        until("linked", lambda: node.sees(worker) and worker.sees(node))
+        node.run("run", "printer", "--", "head", "-c", "3000000", "/dev/zero")
+        node.run("run", "printer", "--", "true")  # It is deleted first, and frees too little for its own record.
+        worker.end()
+        until("it has a reserve", lambda: on_disk(node, "find", str(node.home), "-name", "reserve", "-size", "2048k"))
+        for number in range(RESERVE_STARTS):
+            node.end()
+            fill(node, f"start-{number}")
+            up(node)
+        fill(node, "more")
+        [machine] = node.ask("self", "disk")["machines"]
+        assert {row["kind"]: row["bytes"] for row in machine["stored"]}["tasks"] >= 3_000_000
+        node.run("self", "disk", "--free", "tasks", "--yes")
+        assert int(on_disk(node, "df", "-k", "--output=avail", str(node.home)).split()[-1]) >= 2_000
+        assert node.ask("task", "list", "--all") == []
+        fill(node, "again")
+        assert node.ask("status")["disk"]["free_bytes"] < 1_000_000
 
 
 @pytest.fixture(scope="module")

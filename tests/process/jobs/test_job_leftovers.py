@@ -54,3 +54,21 @@ def test_a_job_whose_repository_was_deleted_can_be_discarded(fleet: Fleet) -> No
 def test_attach_to_a_job_without_a_terminal_names_the_way_to_follow_it(fleet: Fleet) -> None:
     job = fleet.run('[[task]]\nname = "a"\nrun = "true"\n')["job"][:12]
     assert f"wait {job}" in fleet.home.run("terminal", "attach", job, code=2).err
+
+
+def test_a_restore_on_the_same_machine_keeps_what_jobs_did_since_the_backup(tmp_path: Path) -> None:
+    words = "seven long words that nobody would ever guess"
+    with open_job_fleet(tmp_path, agents=()) as fleet:
+        home, plan = fleet.home, "[[task]]\nname = 'a'\nrun = '{} && exit 1; echo a > a.txt'\n"
+        before = fleet.run(plan.format(fleet.first_time("before")))["job"]
+        file = home.ask("self", "backup", str(tmp_path), HIVEMESH_PASSPHRASE=words)["file"]
+        home.ask("job", "retry", before)
+        fleet.wait(before, "ready")
+        after = fleet.run(plan.format(fleet.first_time("after")))["job"]
+        home.end()
+        home.ask("self", "restore", file, "--yes", HIVEMESH_PASSPHRASE=words)
+        home.up()
+        assert {row["job"]: row["state"] for row in fleet.call("job.list")["jobs"]} == {before: "ready", after: "held"}
+        home.ask("job", "resume", after)
+        home.ask("job", "retry", after)
+        fleet.wait(after, "ready")

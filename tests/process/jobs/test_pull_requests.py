@@ -3,13 +3,14 @@ for GitHub.
 """
 
 import os
+import threading
 
 import pytest
 
 from tests.effort import soak_only
 from tests.fakes.forges import NEEDS_GITEA, open_gitea, open_github, publish, run_git
 from tests.fakes.ref_stores import stored_refs
-from tests.process.jobs import open_job_fleet
+from tests.process.jobs import WRITER, open_job_fleet
 from tests.process.nodes import until
 
 ONE = (
@@ -163,3 +164,50 @@ def test_a_job_is_refused_before_it_starts_if_it_could_not_be_delivered_and_a_lo
     assert "git push first" in home.fault(*words, code=5, cwd=top)["hint"]
     assert "no remote" in home.fault(*words, code=5, cwd=scene.fleet.shop)["message"]
     assert {ref.split("/")[3] for ref in stored_refs(home.home, top, "refs/hivemesh/job")} == {job}
+
+
+def test_a_kill_of_the_node_repeats_neither_push_nor_pull_request_nor_fix(scene):
+    server, name, home = scene.server, scene.name, scene.home
+    scene.start(ONE)
+    item = scene.stage(1, inbox=...)["inbox"]
+    home.kill()
+    home.up()
+    until("the item is back unasked", lambda: item in home.run("inbox", "--json").out, 120)
+    # The node dies once the push has arrived, and on the stand-in again once the pull request exists, each time before
+    # it hears of that.
+    hook, count, opened = (
+        server.bare(name) / "hooks" / ("post-receive.d/zz" if server.kind == "gitea" else "post-receive"),
+        server.folder / f"{name}.pushes",
+        threading.Event(),
+    )
+    hook.write_text(f"#!/bin/sh\ncut -d' ' -f3 >> {count}\nuntil test -e {count}.go; do sleep 0.1; done\n")
+    hook.chmod(0o755)
+    run_git(server.bare(name), "config", "core.hooksPath", str(server.bare(name) / "hooks"))
+    try:
+        scene.answer(1, "push")
+        until("the push has arrived", count.exists, 120)
+        home.kill()
+    finally:
+        count.with_name(f"{count.name}.go").touch()
+    if server.kind == "github":
+        killed = threading.Event()
+        server.after = lambda method, _: method == "POST" and (opened.set(), killed.wait(120))
+        home.up()
+        assert opened.wait(120)
+        home.kill()
+        killed.set()
+    home.up()
+    one = scene.stage(1, state="open")
+    scene.fleet.on(WRITER, CI).play(f"HOLD {name}\nWRITE one.txt mended")
+    server.set_check(name, one["pushed"], "unit", "failure")
+    until("the fix runs", lambda: name in scene.fleet.holding, 120)
+    home.kill()
+    home.up()
+    scene.fleet.release(name)
+    scene.stage(1, ci_fixes=1, inbox=...)
+    pushed = [ref for ref in count.read_text().split() if ref != "refs/pull/1/head"]  # Gitea pushes that itself.
+    assert (len(server.pulls(name)), pushed, len(scene.fleet.prompts(WRITER, CI))) == (
+        1,
+        [f"refs/heads/{one['branch']}"],
+        1,
+    )
