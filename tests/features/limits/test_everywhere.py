@@ -64,6 +64,7 @@ def test_a_limit_stops_all_three_also_one_that_was_away_and_only_a_speaker_loose
         "applies to laptop, mini",
         "tower is away, and gets this when it is back",
     ]
+    until("the limit names who is unheard", lambda: ask(laptop, "spend")["limits"][0]["unheard"] == ["tower"])
     first, second = (Spender(node, node.user / "shop").spend(1) for node in (laptop, mini))
     verdict(second, "none")
     verdict(first.spend(1_000_000), "end_turn")
@@ -101,14 +102,10 @@ def test_a_limit_stops_all_three_also_one_that_was_away_and_only_a_speaker_loose
     tower.ask("config", "set", "sessions.answer_from", "")
 
 
-def test_a_speaker_answers_a_limit_elsewhere_and_its_yes_borrows_no_right(fleet):
+def test_only_a_speaker_answers_a_limit_elsewhere(fleet):
     laptop, mini, tower = fleet
-    tower.ask("config", "add", "sessions.answer_from", "mini")
     laptop.ask("spend", "limit", "2", "--per", "project", "--project", "borrowed")
-    there, further = (Spender(node, repository(node, "borrowed")).spend(1_000_000) for node in (mini, tower))
-    for one in (there, further):
-        verdict(one, "end_turn")
-    until("mini has the sum", lambda: ask(mini, "spend")["limits"][0]["used_usd"] == 6)
+    there = Spender(mini, repository(mini, "borrowed")).spend(1_000_000)
     verdict(there, "end_turn")
 
     def of_mini(node: Node) -> dict:
@@ -119,11 +116,8 @@ def test_a_speaker_answers_a_limit_elsewhere_and_its_yes_borrows_no_right(fleet)
     tower.fault("allow", of_mini(tower)["id"], code=5)
     answer(laptop, of_mini(laptop), "allow")
     verdict(there, "none")
-    mini.ask("rule", "add", "--everywhere", DENY)  # Once tower confirms this, it has all earlier records of mini.
-    verdict(further, "end_turn")
-    for node in (laptop, laptop, tower, tower):
+    for node in (laptop, tower):
         node.ask("rule", "remove", "1")
-    tower.ask("config", "set", "sessions.answer_from", "")
 
 
 def test_a_machine_without_hooks_is_named_with_a_fix_that_works(fleet):

@@ -5,9 +5,11 @@ from __future__ import annotations
 import json
 import time
 from collections.abc import Iterator
+from contextlib import closing
 from pathlib import Path
 from typing import Any
 
+import apsw
 import pytest
 import trio
 
@@ -70,24 +72,35 @@ def states(node: Node) -> dict[str, str]:
     return {one["name"]: one["state"] for one in ask(node, "hold.status")["machines"]}
 
 
-def test_a_machine_that_got_a_no_reads_no_session_and_releases_only_its_own_holds(fleet: list[Node]):
-    laptop, mini = fleet
-    session = until("a session", lambda: [row["session"] for row in laptop.ask("fleet", "--all")])[0]
+@pytest.fixture
+def distrusted(fleet: list[Node]) -> Iterator[None]:
+    """Mini has said no to laptop."""
+    mini = fleet[1]
     mini.ask("machine", "trust", "laptop", "--must-ask", "yes")
-    try:
-        for words in (("session", "show", session, "--turns"), ("diff", session)):
-            assert "is not trusted there" in laptop.run(*words, code=5).err
-        assert "is not trusted there" in laptop.run("session", "show", session).err
-        found = laptop.ask("session", "search", "the")
-        assert (found["hits"], [one["reason"] for one in found["partial"]]) == ([], ["refused"])
-        ask(laptop, "hold.on")
-        ask(laptop, "hold.off")
-        until("its own hold has ended", lambda: not ask(mini, "hold.status")["held"])
-        ask(mini, "hold.on")
-        assert "mini keeps it" in laptop.run("fleet", "release", code=5).err
-        assert ask(mini, "hold.status")["held"]
-    finally:
-        mini.ask("machine", "trust", "laptop", "--must-ask", "no")
+    yield
+    mini.ask("machine", "trust", "laptop", "--must-ask", "no")
+
+
+@pytest.mark.usefixtures("distrusted")
+def test_a_machine_that_got_a_no_releases_only_its_own_holds(fleet: list[Node]):
+    laptop, mini = fleet
+    ask(laptop, "hold.on")
+    ask(laptop, "hold.off")
+    until("its own hold has ended", lambda: not ask(mini, "hold.status")["held"])
+    ask(mini, "hold.on")
+    assert "mini keeps it" in laptop.run("fleet", "release", code=5).err
+    assert ask(mini, "hold.status")["held"]
+
+
+@pytest.mark.usefixtures("distrusted")
+def test_a_machine_that_got_a_no_reads_no_session(fleet: list[Node]):
+    laptop = fleet[0]
+    session = until("a session", lambda: [row["session"] for row in ask(laptop, "fleet", all=True)])[0]
+    for words in (("session", "show", session, "--turns"), ("diff", session)):
+        assert "is not trusted there" in laptop.run(*words, code=5).err
+    assert "is not trusted there" in laptop.run("session", "show", session).err
+    found = laptop.ask("session", "search", "the")
+    assert (found["hits"], [one["reason"] for one in found["partial"]]) == ([], ["refused"])
 
 
 def submit(node: Node, worker: Node, *argv: str, cwd: Path | None = None) -> str:
@@ -232,3 +245,67 @@ def test_off_ends_the_pause_of_a_rule_from_a_machine_that_may_speak(fleet):
             until("its item is gone", lambda one=one: not items(mini, one.id[:8]))
             assert one.spend(1).call()[0] == "none"
     mini.ask("config", "set", "sessions.answer_from", "")
+
+
+def test_no_task_starts_while_the_holds_cannot_be_read(fleet: list[Node]):
+    laptop, mini = fleet
+    with closing(apsw.Connection(str(mini.home / "tasks.db"))) as connection:
+        connection.set_busy_timeout(30_000)
+        connection.execute("ALTER TABLE hold RENAME TO away")
+        try:
+            task = submit(laptop, mini)
+            reaches(laptop, task, "accepted", "unreadable")
+            assert "no task starts, because the holds cannot be read" in str(ask(mini, "status")["warnings"])
+            assert "tasks.db" in mini.fault("fleet", "release", code=1)["message"]
+        finally:
+            connection.execute("ALTER TABLE away RENAME TO hold")
+    reaches(laptop, task, "done")
+
+
+def test_a_machine_that_was_away_is_named_and_holds_the_task_that_waited_for_it(fleet: list[Node]):
+    laptop, mini = fleet
+    mini.end()
+    try:
+        machines = laptop.ask("fleet", "hold")["machines"]
+        assert {one["name"]: one["state"] for one in machines} == {"laptop": "held", "mini": "unheard"}
+        task = submit(laptop, mini)
+    finally:
+        up(mini)
+    reaches(laptop, task, "accepted", "hold")
+    ask(laptop, "hold.off")
+    reaches(laptop, task, "done")
+
+
+def test_a_machine_that_joins_holds_and_a_hold_outlives_its_author(tmp_path: Path):
+    with open_network(tmp_path) as network:
+        tower, late = network.node("tower"), network.node("late")
+        up(tower, late)
+        ask(tower, "hold.on")
+        network.pair(tower, late)
+        until("the new machine holds", lambda: ask(late, "hold.status", brief=True)["held"])
+        ask(tower, "hold.off")
+        ask(late, "hold.on", reason="night")
+
+        def reasons() -> list[str]:
+            return [one["reason"] for one in ask(tower, "hold.status", brief=True)["holds"]]
+
+        until("tower has its hold", lambda: reasons() == ["night"])
+        late.end()
+        tower.run("machine", "remove", "late", "--yes")
+        tower.end()
+        up(tower)
+        assert reasons() == ["night"]
+
+
+def test_a_store_that_is_damaged_under_the_node_refuses_tasks_and_says_so(tmp_path: Path):
+    with open_network(tmp_path) as network:
+        laptop, mini = network.node("laptop"), network.node("mini")
+        up(mini)
+        mini.end()  # This moves the journal into the file.
+        up(laptop, mini)
+        network.pair(laptop, mini)
+        with (mini.home / "tasks.db").open("r+b") as store:
+            store.write(b"\xff" * (mini.home / "tasks.db").stat().st_size)
+        reaches(laptop, submit(laptop, mini, "touch", str(tmp_path / "ran")), "refused", "unreadable")
+        assert "tasks.db is damaged" in str(ask(mini, "status")["warnings"])
+        assert not (tmp_path / "ran").exists()

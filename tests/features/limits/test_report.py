@@ -3,14 +3,18 @@
 from __future__ import annotations
 
 import time
+from types import SimpleNamespace
+
+import pytest
 
 from mesh.base.codec import encode
 from node.base.messages.report import Attendance, Span
 from node.base.storage.checksummed import write_object
-from node.cli.commands.fleet.report import report_lines
+from node.cli.commands.fleet.report import report_lines, show_on_return
 from tests.features.fleet import open_network
 from tests.features.sessions.test_fleet import TOKEN, Agent
 from tests.process.nodes import repository, until
+from tests.process.settle import settle
 from tests.process.terminals import ask
 
 HOUR_MS = 3_600_000
@@ -27,49 +31,25 @@ def leave(node, hours):
     )
 
 
-def night(network):
-    """Return two machines after a night with a task that changed a file, and one that failed."""
-    laptop, mini = network.node("laptop"), network.node("mini")
-    for node, hours in ((laptop, 8), (mini, 30)):
-        leave(node, hours)
-        node.up("--runs", "mine", wait=False)
-    for node in (laptop, mini):
-        node.facts = node.first_line()
-    network.pair(laptop, mini)
-    shop = repository(laptop)
-    laptop.run("run", "mini", "--", "sh", "-c", "echo new > made.txt", cwd=shop)
-    laptop.run("run", "mini", "--", "sh", "-c", "exit 3", cwd=shop, code=3)
-    return laptop, mini, shop
+@pytest.fixture(scope="module")
+def night(tmp_path_factory):
+    """Two machines after a night with a task that changed a file, and one that failed."""
+    with open_network(tmp_path_factory.mktemp("night")) as network:
+        laptop, mini = network.node("laptop"), network.node("mini")
+        for node, hours in ((laptop, 8), (mini, 30)):
+            leave(node, hours)
+            node.up("--runs", "mine", wait=False)
+        for node in (laptop, mini):
+            node.facts = node.first_line()
+        network.pair(laptop, mini)
+        shop = repository(laptop)
+        laptop.run("run", "mini", "--", "sh", "-c", "echo new > made.txt", cwd=shop)
+        laptop.run("run", "mini", "--", "sh", "-c", "exit 3", cwd=shop, code=3)
+        yield laptop, mini, shop
 
 
 def heard(node, **args):
     return until("all machines answer", lambda: not (report := ask(node, "report", **args))["unheard"] and report)
-
-
-def test_the_report_tells_of_all_machines_and_names_the_unheard(tmp_path):
-    with open_network(tmp_path) as network:
-        laptop, mini, shop = night(network)
-        report = heard(mini, since_ms=0)
-        assert report.keys() >= {"from", "to", "waits", "done", "stopped", "spent_usd", "checked"}
-        assert report["checked"] == ["mini", "laptop"]
-        [done], [stopped] = report["done"], report["stopped"]
-        assert (done["name"], done["what"], done["files_changed"]) == ("laptop", "sh -c 'echo new > made.txt'", 1)
-        assert done["ran_on"] == stopped["ran_on"] == "mini"
-        assert f"  mini  {done['project']}  {done['task'][:8]}" in laptop.run("fleet", "report", "--since", "1h").out
-        assert "3" in stopped["why"]
-        cut = report | {"done": [done | {"said": "…the tests pass."}], "stopped": []}
-        assert [line.strip() for line in report_lines(cut, None)][5:9] == [
-            'the end of its message: "…the tests pass."',
-            *(f"on laptop, type there: hivemesh {verb} {done['task'][:12]}" for verb in ("show", "diff", "apply")),
-        ]
-        laptop.run(*done["apply"].split()[1:], cwd=shop)
-        assert (shop / "made.txt").exists()
-        assert [row["apply"] for row in heard(mini, since_ms=0)["done"]] == [None]
-        assert heard(laptop, since_ms=int(1000 * time.time()) + HOUR_MS)["done"] == []
-        laptop.end()
-        report = ask(mini, "report", since_ms=0)
-        assert (report["checked"], report["unheard"]) == (["mini"], ["laptop"])
-        assert [(row["name"], row["task"], row["apply"]) for row in report["done"]] == [("mini", done["task"], None)]
 
 
 def test_a_last_question_waits_and_only_a_trusted_machine_gets_its_words(tmp_path):
@@ -121,3 +101,54 @@ def test_a_question_has_only_a_command_that_works(tmp_path):
         laptop.run("show", "11111111")
         assert "--resume" in laptop.run("open", "11111111").out
         assert laptop.fault("say", "11111111", "yes", code=5)["hint"].endswith(" open 11111111")
+
+
+def test_the_report_is_shown_once_after_an_absence(night, monkeypatch):
+    monkeypatch.setattr("node.limits.report.handlers.ON_RETURN_S", 25)  # A busy machine answers late.
+    laptop, mini, _ = night
+    lines = []
+    console = SimpleNamespace(
+        on_terminal=True,
+        quiet=False,
+        call=lambda verb, args: ask(laptop, verb, **args),
+        text=lines.append,
+        line=lines.append,
+        advice=str,
+    )
+    assert show_on_return(console)
+    assert {"Done (1)", "    1 file changed", "Stopped (1)", "Spent: $0.00"} <= set(lines)
+    assert not show_on_return(console)
+    settle([laptop, mini])
+    assert ask(mini, "report", on_return=True) is None
+    assert heard(mini)["from"] == heard(laptop)["from"]
+
+
+def test_a_start_that_is_no_past_time_is_refused(night):
+    laptop = night[0]
+    assert "away" in laptop.fault("fleet", "report", "--since", "soon", code=2)["hint"]
+    assert "future" in laptop.fault("fleet", "report", "--since", "2999-01-01", code=2)["message"]
+
+
+def test_the_report_tells_of_all_machines_and_names_the_unheard(night):
+    laptop, mini, shop = night
+    report = heard(mini, since_ms=0)
+    assert report.keys() >= {"from", "to", "waits", "done", "stopped", "spent_usd", "checked"}
+    assert report["checked"] == ["mini", "laptop"]
+    [done], [stopped] = report["done"], report["stopped"]
+    assert (done["name"], done["what"], done["files_changed"]) == ("laptop", "sh -c 'echo new > made.txt'", 1)
+    assert done["ran_on"] == stopped["ran_on"] == "mini"
+    assert f"  mini  {done['project']}  {done['task'][:8]}" in laptop.run("fleet", "report", "--since", "1h").out
+    assert "3" in stopped["why"]
+    cut = report | {"done": [done | {"said": "…the tests pass."}], "stopped": []}
+    assert [line.strip() for line in report_lines(cut, None)][5:9] == [
+        'the end of its message: "…the tests pass."',
+        *(f"on laptop, type there: hivemesh {verb} {done['task'][:12]}" for verb in ("show", "diff", "apply")),
+    ]
+    laptop.run(*done["apply"].split()[1:], cwd=shop)
+    assert (shop / "made.txt").exists()
+    assert [row["apply"] for row in heard(mini, since_ms=0)["done"]] == [None]
+    assert heard(laptop, since_ms=int(1000 * time.time()) + HOUR_MS)["done"] == []
+    laptop.end()
+    report = ask(mini, "report", since_ms=0)
+    assert (report["checked"], report["unheard"]) == (["mini"], ["laptop"])
+    assert [(row["name"], row["task"], row["apply"]) for row in report["done"]] == [("mini", done["task"], None)]

@@ -156,3 +156,37 @@ def test_a_limit_on_a_quota_that_is_not_known_warns(tmp_path) -> None:
         said = mini.run("spend", "limit", "--quota", "90", "--agent", "codex").err
         assert ("no quota of codex" in said, "no quota of claude" in said) == (True, False)
         assert "no quota of claude" in mini.run("rule", "add", "limit quota=80 then=pause").err
+
+
+def test_a_machine_with_a_new_key_counts_once_and_keeps_its_hold(tmp_path) -> None:
+    with open_network(tmp_path) as network:
+        laptop, mini = network.node("laptop"), network.node("mini")
+        spend(laptop, "a", "shop", 1)
+        network.pair(laptop.up(), mini.up())
+
+        def sessions(project: str) -> list[int]:
+            return [row["sessions"] for row in verb(mini, "spend")["rows"] if row["key"] == project]
+
+        until("mini has it", lambda: sessions("shop") == [1])
+        verb(laptop, "hold.on")
+        laptop.run("machine", "key", "rotate", "--yes")
+        spend(laptop, "b", "blog", 2)
+        until("mini has the new entry", lambda: sessions("blog") == [1])
+        assert (rows(mini), rows(mini, "node")) == ({"shop": 1, "blog": 2}, {"laptop": 3})
+        assert [verb(node, "hold.status", brief=True)["held"] for node in (laptop, mini)] == [True, True]
+
+
+def test_use_without_a_price_is_never_shown_as_free(tmp_path) -> None:
+    with open_network(tmp_path) as network:
+        mini = network.node("mini")
+        spend(mini, "a", "lab", 1, model="local")
+        mini.up().run("rule", "add", "limit tokens=9m per=day then=pause")
+        until("it is counted", lambda: verb(mini, "spend")["unpriced"] == ["local"])
+        said = mini.run("spend")
+        assert "an unknown cost and 1.0M tokens" in said.out
+        assert "$0.00" not in said.out
+        assert "no price for local" in said.err
+        assert "limits count that use at the highest known prices" in said.err
+        assert "is set only on this machine" in said.err
+        [limit] = verb(mini, "spend")["limits"]
+        assert (limit["used_pct"], limit["used_usd"], limit["limit_usd"]) == (11, None, None)

@@ -21,6 +21,7 @@ from node.base.operations.caller import ProcessKey
 from node.base.system.processes import parents, start_time
 from node.cli import console as console_module
 from node.cli.commands.say import command as say_command
+from node.cli.shared.sessions.fleet_table import on_screen, status_of
 from node.limits.hold.stop import stop_all
 from node.sessions.processes import family
 from node.sessions.processes.family import ProcessFamily
@@ -106,10 +107,7 @@ def test_all_commands_end_with_all_that_they_started_and_no_hook(fleet: Fleet, f
     assert (paused["ended"], paused["running"]) == ([], [command])
     assert is_alive(folder, "deaf")
     until("it is stopping", lambda: row_of(laptop, session).get("stopping"))
-    with open_window(laptop.words("fleet"), laptop.environ) as window:
-        window.end()
-        assert b"stopping" in window.shown
-        assert b"working" not in window.shown
+    assert status_of(row_of(laptop, session)) == "stopping"
     assert laptop.fault("stop", "--now", session.id, code=5, **AGENT)["reason"] == "agent_caller"
 
     [stopped] = laptop.ask("stop", "--now", session.id)
@@ -166,7 +164,7 @@ def test_the_commands_of_all_turns_of_a_goal_are_running_and_not_those_before_it
     end(laptop, session)
 
 
-def test_a_daemon_a_task_and_a_prompt_end_and_no_work_of_others(fleet: Fleet, folder: Path) -> None:
+def test_a_daemon_ends_and_no_process_of_others(fleet: Fleet, folder: Path) -> None:
     laptop, mini = fleet.nodes
     session = fleet.session(mini, folder)
     marks = {"CLAUDE_CODE_SESSION_ID": session.id, "AI_AGENT": "claude-code_agent"}
@@ -176,6 +174,17 @@ def test_a_daemon_a_task_and_a_prompt_end_and_no_work_of_others(fleet: Fleet, fo
     # As a tmux server that the session has started, and in which the person has a window.
     server = f'{sys.executable} -c \'import pty; pty.spawn(["sh", "loop.sh", "window"])\''
     start(session, "window", f"setsid {server} </dev/null >/dev/null 2>&1 &", **marks).result(NEAR_S)
+
+    [stopped] = laptop.ask("stop", "--now", session.id)
+    assert [name for name in ("daemon", "foreign", "window") if is_alive(folder, name)] == ["foreign", "window"]
+    assert stopped["ended"] == ["sh loop.sh daemon"]
+    assert len(stopped["background"]) == 1
+    end(laptop, session)
+
+
+def test_a_task_and_a_prompt_end_and_no_task_of_the_person(fleet: Fleet, folder: Path) -> None:
+    laptop, mini = fleet.nodes
+    session = fleet.session(mini, folder)
     words = ("run", "laptop", "--detach", "--no-tree", "--", "sleep", "600")
     own = json.loads(session.run("--json", *words).out)["task"]
     persons = mini.ask(*words)["task"]
@@ -183,9 +192,7 @@ def test_a_daemon_a_task_and_a_prompt_end_and_no_work_of_others(fleet: Fleet, fo
     until("it asks", lambda: [item for item in operate(mini, "inbox") if item["session"] == session.id])
 
     [stopped] = laptop.ask("stop", "--now", session.id)
-    assert [name for name in ("daemon", "foreign", "window") if is_alive(folder, name)] == ["foreign", "window"]
-    assert stopped["ended"][:2] == ["sh loop.sh daemon", "the prompt for make deploy"]
-    assert len(stopped["background"]) == 1
+    assert stopped["ended"][0] == "the prompt for make deploy"
     assert '"deny"' in str(prompt.result(NEAR_S))
     until("its task has ended", lambda: operate(mini, "task", task=own)["state"] == "cancelled")
     assert operate(mini, "task", task=persons)["ended_at"] is None
@@ -253,7 +260,7 @@ def test_a_scripts_words_are_a_note_unless_it_asks_for_a_prompt(
     end(mini, session)
 
 
-def test_a_typed_message_ends_the_stop_and_no_other_pause(fleet: Fleet, folder: Path) -> None:
+def test_only_a_typed_message_ends_the_stop_and_the_fleets_hold_stays(fleet: Fleet, folder: Path) -> None:
     laptop, mini = fleet.nodes
     session = fleet.session(mini, folder)
     laptop.run("stop", "--all")
@@ -269,7 +276,12 @@ def test_a_typed_message_ends_the_stop_and_no_other_pause(fleet: Fleet, folder: 
     assert not is_paused(session)
     assert "do it differently" in json.dumps(session.hook("Stop"))
     assert operate(laptop, "hold.status", brief=True)["held"], "the fleet's hold stays"
+    operate(laptop, "hold.off", sessions=True)
 
+
+def test_a_message_that_ends_the_stop_ends_no_other_pause(fleet: Fleet, folder: Path) -> None:
+    laptop, mini = fleet.nodes
+    session = fleet.session(mini, folder)
     laptop.run("mail", "send", session.id, "--kind", "pause")
     until("mail has paused it", lambda: is_paused(session))
     laptop.run("stop", session.id)
@@ -278,21 +290,6 @@ def test_a_typed_message_ends_the_stop_and_no_other_pause(fleet: Fleet, folder: 
     assert is_paused(session)
     operate(laptop, "hold.off", sessions=True)
     end(laptop, session)
-
-
-def test_a_session_on_a_machine_that_is_away_is_not_counted_as_paused(tmp_path: Path) -> None:
-    with open_fleet(tmp_path) as fleet:
-        laptop, mini = fleet.nodes
-        fleet.session(laptop, repository(laptop, "near"))
-        away = fleet.session(mini, repository(mini, "far"))
-        mini.end()
-        said = laptop.run("stop", away.id, code=4).out
-        assert said.startswith(f"session {away.id[:13]} on mini is not paused yet; it pauses when mini is back\n")
-        said = laptop.run("stop", "--all", "--now", code=4).out
-        assert said.startswith("1 session paused; 1 on mini will pause when mini is back; no task starts on the")
-        assert [stopped["did"] for stopped in laptop.ask("stop", "--all", code=4)] == ["paused", "paused"]
-        mini.up()
-        until("it pauses when its machine is back", lambda: is_paused(away))
 
 
 def test_a_child_that_a_command_starts_as_it_ends_is_ended_too(tmp_path: Path) -> None:
@@ -338,10 +335,7 @@ def test_a_server_of_an_ended_turn_is_ended_by_name_and_with_the_right(fleet: Fl
     session.stop()
     until("its turn has ended", lambda: row_of(laptop, session).get("background"))
     assert "working" in laptop.run("fleet", "--state", "working").out
-    with open_window(laptop.words("fleet"), laptop.environ) as window:
-        window.end()
-        assert b"1 your_turn" in window.shown
-        assert b"working" not in window.shown
+    assert status_of(on_screen(row_of(laptop, session))) == "your_turn"
 
     listed = until(
         "the turn's end is read", lambda: operate(mini, "session.background", session=session.id)["commands"]
@@ -356,3 +350,18 @@ def test_a_server_of_an_ended_turn_is_ended_by_name_and_with_the_right(fleet: Fl
     assert [name for name in ("server", "database", "foreign") if not is_alive(folder, name)] == ["server"]
     assert not is_paused(session)
     end(laptop, session)
+
+
+def test_a_session_on_a_machine_that_is_away_is_not_counted_as_paused(fleet: Fleet, folder: Path) -> None:
+    laptop, mini = fleet.nodes
+    away = fleet.session(mini, folder)
+    mini.end()
+    try:
+        said = laptop.run("stop", away.id, code=4).out
+        assert said.startswith(f"session {away.id[:13]} on mini is not paused yet; it pauses when mini is back\n")
+        said = laptop.run("stop", "--all", "--now", code=4).out
+        assert said.startswith("0 sessions paused; 1 on mini will pause when mini is back; no task starts on the")
+    finally:
+        mini.up("--runs", "mine", listen=mini.facts["listen"][0])
+    until("it pauses when its machine is back", lambda: is_paused(away))
+    operate(laptop, "hold.off", sessions=True)

@@ -66,12 +66,20 @@ def asks(spender: Spender) -> bool:
     return any(item["session"] == spender.id and item["says"] for item in verb(spender.node, "inbox"))
 
 
-def test_one_yes_reaches_each_machine_and_spares_what_the_person_has_touched(fleet: tuple[Node, Node]):
+def test_one_yes_reaches_each_machine(fleet: tuple[Node, Node]):
     laptop, mini = fleet
+    laptop.run("spend", "limit", "3", "--per", "day", "--project", "both")
+    here, there = session(laptop, "both").spend(1_000_000), session(mini, "both").spend(1)
+    until("mini has the count", lambda: there.call()[0] == "end_turn")
+    verdict(here, "end_turn")
+    answer(laptop, until("it asks", lambda: items(laptop, "reached"))[0], "allow")
+    until("both go on", lambda: is_told(here) and is_told(there))
+
+
+def test_a_yes_spares_what_the_person_has_touched(fleet: tuple[Node, Node]):
+    laptop = fleet[0]
     laptop.run("spend", "limit", "3", "--per", "day", "--project", "shop")
     here, paused, written_to, finished = (session(laptop, "shop").spend(250_000) for _ in range(4))
-    there = session(mini, "shop").spend(1)
-    until("mini has the count", lambda: there.call()[0] == "end_turn")
     for spender in (here, paused, written_to):
         verdict(spender, "end_turn")
     finished.hook("Stop")
@@ -79,7 +87,7 @@ def test_one_yes_reaches_each_machine_and_spares_what_the_person_has_touched(fle
     written_to.hook("Stop")
     laptop.run("stop", paused.id)
     answer(laptop, until("it asks", lambda: items(laptop, "reached"))[0], "allow")
-    until("both go on", lambda: is_told(here) and is_told(there))
+    until("the untouched one goes on", lambda: is_told(here))
     assert not any(is_told(spender) or asks(spender) for spender in (paused, written_to, finished))
     laptop.run("session", "resume", paused.id)
     until("the resumed one asks", lambda: asks(paused))

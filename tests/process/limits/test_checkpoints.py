@@ -27,6 +27,9 @@ def test_a_checkpoint_returns_at_resume_but_not_after_clear_nor_when_switched_of
             )
             hook("PreCompact", session)
             until("it is written", lambda count=count: len(stored()) == count)
+        assert "Goal one" in until(
+            "it returns after a compaction", lambda: hook("SessionStart", "one", source="compact")
+        )
         told = until("it returns", lambda: hook("SessionStart", "one", source="resume"))
         assert (OPENING in told, "Goal one" in told, "walrus" in told) == (True, True, False)
         assert hook("SessionStart", "one", source="clear") + hook("SessionStart", "one", source="resume") == ""

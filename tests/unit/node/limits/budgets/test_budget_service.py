@@ -3,8 +3,10 @@
 from __future__ import annotations
 
 from types import SimpleNamespace
+from unittest.mock import AsyncMock
 
 import pytest
+import trio
 from trio.testing import MockClock
 
 from mesh.base.clock import Now
@@ -248,9 +250,73 @@ async def test_a_task_gets_its_reached_limit_and_is_ended_only_by_one_that_stops
     assert ([one["rule"] for one in counts[0]["reached"]], limits.ended) == ([limits.line], ["one"] * (then == "stop"))
 
 
+async def test_a_limit_in_the_tree_of_a_task_reaches_its_hook(desk: Desk) -> None:
+    line, counts = "limit usd=5 per=task then=pause", []
+    limits = Limits(desk, line)
+    limits.budgets.use([])
+    task = SimpleNamespace(text_id="one", spec=SimpleNamespace(agent=SimpleNamespace(agent="claude"), project="shop"))
+    vars(limits.budgets.sandboxes).update(
+        tasks=lambda: [task],
+        tree_limits=lambda _: [line],
+        is_asking=lambda _: False,
+        write_count=lambda _, fields: counts.append(fields),
+    )
+    await limits.look()
+    assert ([one["rule"] for one in counts[0]["reached"]], limits.ended) == ([line], [])
+
+
 async def test_only_a_machine_that_controls_a_session_ends_it_for_its_spending(desk: Desk) -> None:
     overspending = Overspending(desk.asked, returning())
     for tokens in range(REPLIES_MAX + 2):
         use = {"input": tokens, "output": 0, "cache_read": 0, "cache_write": 0}
         await overspending.update([SimpleNamespace(**ANA._asdict(), **use, key=ANA[:2], subagents=())])
     assert [question.passes_words for question in desk.asked.open.values()] == [True]
+
+
+def fired(kind: str) -> SimpleNamespace:
+    """Make the notice of a ``when`` line about the session ``ana``."""
+    row = {"agent": "claude", "session": "ana", "project": "shop", "task": None}
+    return SimpleNamespace(row=row, trigger=SimpleNamespace(kind=kind, line="a rule", id="1"))
+
+
+@pytest.fixture
+def empty_box(acts: Acts, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(act_on_sessions, "read_input_box", returning(SimpleNamespace(text="", stashed=False)))
+    monkeypatch.setattr(act_on_sessions, "headline", str)
+
+
+@pytest.mark.usefixtures("empty_box")
+async def test_a_line_types_compact_into_an_owned_terminal_at_the_end_of_the_turn(
+    acts: Acts, monkeypatch: pytest.MonkeyPatch, autojump_clock: MockClock
+) -> None:
+    monkeypatch.setattr(act_on_sessions, "send_command", send := AsyncMock())
+    body = acts.watcher.state_of(ANA).body
+    body.turn_status = "working"
+    await acts.act(fired("compact"))
+    async with trio.open_nursery() as nursery:
+        nursery.start_soon(acts.nursery.run)
+        await trio.sleep(3)
+        assert not send.called
+        body.turn_status = "your_turn"
+    assert [call.args[2] for call in send.await_args_list] == ["/compact"]
+
+
+@pytest.mark.usefixtures("empty_box")
+@pytest.mark.parametrize("kind", ["pause", "stop", "end"])
+async def test_only_a_line_that_ends_kills_an_owned_terminal(acts: Acts, kind: str) -> None:
+    acts.host.kill = AsyncMock()
+    await acts.act(fired(kind))
+    await acts.nursery.run()
+    assert list(acts.pauses.of("claude", "ana")) == ["rule:1"]
+    assert [call.args for call in acts.host.kill.await_args_list] == [("one",)] * (kind == "end")
+
+
+@pytest.mark.usefixtures("empty_box")
+@pytest.mark.parametrize("obeys", [False, True])
+async def test_a_session_in_a_server_is_called_ended_only_once_its_turn_and_commands_are(
+    acts: Acts, obeys: bool
+) -> None:
+    acts.turns = SimpleNamespace(can_interrupt=lambda *_: True, interrupt=AsyncMock(return_value=obeys))
+    said = await acts.end(ANA, "a limit")
+    acts.turns.interrupt.assert_awaited_once_with("claude", "ana", ends_commands=True)
+    assert said == ("ended" if obeys else "stopped, but not ended: its agent's server did not end the turn")

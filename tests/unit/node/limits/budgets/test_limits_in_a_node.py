@@ -9,6 +9,7 @@ from node.base.agents.catalog import GATE
 from node.base.agents.pricing import ModelTotal
 from node.base.features import Node
 from node.base.messages.agents import AgentSpec
+from node.base.operations.call import Call
 from node.base.storage.checksummed import read_object
 from node.hooks.event import HookEvent
 from node.hooks.feature import HOOKS
@@ -74,3 +75,15 @@ async def test_a_new_rule_and_a_pause_reach_a_running_task_and_only_a_removed_li
         await set_rule(node, "deny command=deploy")
         assert "deploy" in str(read_compiled(str(gate))["rules"])
         assert list(pauses.of("claude", task.text_id)) == ["person"]
+
+
+async def test_a_hold_keeps_a_session_from_its_restart(tmp_path, monkeypatch):
+    async with open_plain_node(tmp_path, monkeypatch) as inside:
+        node = inside.node
+
+        def is_vetoed() -> bool:
+            return any(veto("claude", "ana") for veto in node.get(CHECKPOINTS).vetoes)
+
+        assert not is_vetoed()
+        await node.handlers["hold.on"](Call("hold.on", {"here": True}))
+        assert is_vetoed()

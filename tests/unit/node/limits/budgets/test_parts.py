@@ -75,6 +75,18 @@ def test_without_the_node_a_sub_agent_asks_although_its_sessions_transcript_has_
         ] == acts
 
 
+@pytest.mark.parametrize(("subagent", "file"), [("", "s.jsonl"), ("a1", "s/subagents/agent-a1.jsonl")])
+def test_a_count_waits_until_claude_has_written_the_reply_that_makes_the_call(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, subagent: str, file: str
+):
+    (tmp_path / "s/subagents").mkdir(parents=True)
+    sleep = Mock(side_effect=lambda _: (tmp_path / file).write_text("toolu_1"))
+    monkeypatch.setattr(count_before_limit, "time", Mock(monotonic=lambda: 0.1 * sleep.call_count, sleep=sleep))
+    report = {"transcript": str(tmp_path / "s.jsonl"), "subagent": subagent, "call_id": "toolu_1"}
+    assert count_before_limit.wait_written(report) == b"toolu_1"
+    assert sleep.call_count == 1
+
+
 @pytest.mark.parametrize("agent", ["claude", "codex"])
 def test_a_session_stays_under_the_limit_of_the_project_in_which_it_began(tmp_path: Path, agent: str):
     gate, line = Gate(tmp_path.resolve()), "limit usd=5 per=project project=shop then=stop"

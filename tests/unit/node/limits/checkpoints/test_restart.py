@@ -191,3 +191,16 @@ async def test_the_checkpoint_of_a_hand_over_names_a_denied_call_without_its_sec
     await checkpoints.save(("claude", "ana"), "quota", hands_over=True)
     [denied] = store.read("claude", "ana", 0).denied
     assert ("login" in denied, CANARY in denied) == (True, False)
+
+
+async def test_in_a_persons_own_terminal_a_restart_is_a_command_that_has_the_goal(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    terminal = Terminal(monkeypatch)
+    terminal.restarts.host.terminals.local = list
+    terminal.restarts.checkpoints.store = CheckpointStore(tmp_path / "it's here")
+    said = await terminal.restarts.order("claude", "ana")
+    script = f'claude() {{ printf %s "$1"; }}; {said.partition("there: ")[2]}'
+    ran = await trio.run_process(["sh", "-c", script], capture_stdout=True)
+    assert b'The user\'s first prompt: "Fix it."' in ran.stdout
+    assert terminal.restarted == 0

@@ -102,6 +102,18 @@ async def test_an_agent_pauses_a_session_that_it_did_not_start_only_after_a_yes(
         assert bool(desk.pauses.of("claude", "ana1")) == yes
 
 
+async def test_an_agent_pauses_the_session_that_it_started_without_a_question(
+    desk: Desk, handlers: HoldHandlers, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    handlers.sessions()[0]["task"] = "its task"
+    monkeypatch.setattr(TaskStore, "find", lambda _, id_: [id_])
+    handlers.tasks.submitted_by = lambda task, agent: (task, agent) == ("its task", AGENT)
+    await handlers.on(Call("", {"session": "ana1"}, agent=AGENT))
+    assert (bool(desk.pauses.of("claude", "ana1")), desk.asked.open) == (True, {})
+    with pytest.raises(Refused, match="only the sessions that it started"):
+        await handlers.on(Call("", {"session": "ana1"}, agent=replace(AGENT, project="blog")))
+
+
 async def test_agents_set_only_a_few_holds_and_read_no_secret_or_reason_of_another_project(
     handlers: HoldHandlers,
 ) -> None:

@@ -26,7 +26,7 @@ from node.limits.quota import hand_over
 from node.limits.quota.at_limit import LimitQuestions, _Stopped
 from node.limits.quota.hand_over import HandOver
 from node.limits.quota.question import WAIT, Successor
-from node.limits.quota.resume import Resumer
+from node.limits.quota.resume import GO_ON, OWN_START_MS, Resumer
 from node.limits.quota.state_file import QuotaFile
 from tests.fakes.desks import Desk, returning
 
@@ -228,3 +228,45 @@ async def test_no_successor_starts_without_a_goal_a_machine_and_the_files(desk: 
     with pytest.raises(Refused) as refused:
         await service.start(STATE, Successor("codex", node, "mini", "", True), isolated=False)
     assert (refused.value.reason, opened) == (reason, [])
+
+
+@pytest.mark.parametrize("agent", ["claude", "codex"])
+async def test_after_wait_a_session_is_told_to_go_on_at_the_reset_unless_it_does_so_by_itself(
+    desk: Desk, agent: str
+) -> None:
+    reset_ms, queued, asked = 1_000_000, [], {}
+    transcript = desk.folder / "transcript"
+    transcript.write_text('{"subtype":"informational","content":"Usage limit reached, set to continue automatically"}')
+    limit = SimpleNamespace(used_pct=100, resets_at_ms=reset_ms)
+    state = SimpleNamespace(body=SimpleNamespace(**vars(BODY) | {"agent": agent, "limit": limit}))
+    file = QuotaFile(f"{desk.folder}/quota.json")
+
+    async def queue(agent: str, session: str, text: str) -> None:
+        queued.append(text)
+
+    async def look(now_ms: int) -> None:
+        tracker.clock = lambda: Now(now_ms, 0)
+        asked.clear()
+        await resumer.look()
+
+    watcher = SimpleNamespace(
+        listed=lambda: [state], refused_ms=lambda *_: 1, database=SimpleNamespace(read=lambda *_: str(transcript))
+    )
+    tracker = SimpleNamespace(
+        settings=lambda: SimpleNamespace(resume="ask", pause_pct={}),
+        file=file,
+        logins=SimpleNamespace(of_session=max),
+        of_login=lambda _: {},
+    )
+    dialogs, say = SimpleNamespace(leave_dialog=returning()), SimpleNamespace(queue=queue)
+    resumer = Resumer(watcher, tracker, desk.asked, SimpleNamespace(keep=asked.update), dialogs, say, lambda _: False)
+    await look(0)
+    [window] = asked
+    questions = LimitQuestions(file, desk.asked, returning(), None, bool, None)
+    await questions._settle(window, _Stopped(state), {}, desk.mini, WAIT, "")
+    await look(reset_ms - 1)
+    assert (asked, queued) == ({}, [])
+    await look(reset_ms)
+    assert (queued, resumer.awaits_own_start) == (([], True) if agent == "claude" else ([GO_ON], False))
+    await look(reset_ms + OWN_START_MS)
+    assert queued == [GO_ON]

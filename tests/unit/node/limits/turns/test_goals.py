@@ -6,6 +6,7 @@ from types import SimpleNamespace
 
 import pytest
 import trio
+from trio.testing import wait_all_tasks_blocked
 
 from node.limits.turns.service import Turns
 from tests.fakes.desks import Desk, returning
@@ -28,3 +29,34 @@ async def test_a_paused_goal_goes_on_only_when_nothing_holds_it(desk: Desk, case
         turns._changed = SimpleNamespace(clear=bool, wait=stop)
         await turns.run()
     assert turns.has_paused_goal(key) == (case != "free")
+
+
+async def test_a_node_that_starts_pauses_the_goal_of_a_paused_session_and_then_ends_its_turn(
+    desk: Desk, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    orders, interrupted = [], trio.Event()
+
+    async def pause_goal(folder: object, session: str) -> bool:
+        orders.append(("goal", session))
+        return True
+
+    async def interrupt(folder: object, session: str, *, ends_commands: bool) -> None:
+        orders.append(("commands" if ends_commands else "turn", session))
+        interrupted.set()
+
+    server = SimpleNamespace(interrupts=True, pause_goal=pause_goal, interrupt=interrupt)
+    monkeypatch.setattr("node.limits.turns.service.sessions_of", lambda _: server)
+    monkeypatch.setattr("node.limits.turns.service.folder_of", lambda *_: desk.folder)
+    watcher = SimpleNamespace(has_looked=trio.Event(), process_of=lambda *_: None)
+    await desk.pauses.pause("codex", "ana", "hold", "")
+    turns = Turns(desk.home.gate_dir, {}, watcher, desk.pauses)
+    async with trio.open_nursery() as nursery:
+        nursery.start_soon(turns.run)
+        await wait_all_tasks_blocked()
+        watcher.process_of = lambda *_: SimpleNamespace(served=True, path="")
+        watcher.has_looked.set()
+        with trio.fail_after(30):
+            await interrupted.wait()
+        nursery.cancel_scope.cancel()
+    assert orders == [("goal", "ana"), ("turn", "ana")]
+    assert turns.has_paused_goal(("codex", "ana"))
