@@ -56,7 +56,6 @@ class Models(ThreadingHTTPServer):
             replies state. From 100 on, requests are refused.
         holding: Names of the ``HOLD`` steps that a request has reached.
         scripts: Steps for prompts that have none, by the prompt's text.
-        ends_turns: If False, Codex is told to ask again after the last words, as in its persistent mode.
     """
 
     daemon_threads = True
@@ -70,7 +69,6 @@ class Models(ThreadingHTTPServer):
         self.quota: dict[str, tuple[int, int]] = {}
         self.holding: set[str] = set()
         self.scripts: dict[str, str] = {}
-        self.ends_turns = True
         self._texts: dict[int, tuple[Any, str]] = {}
         self._released: set[str] = set()
         self._closing = False
@@ -213,10 +211,7 @@ class _Talk(BaseHTTPRequestHandler):
         elif path.endswith("/messages"):
             self._stream(_messages(body, self.server.hold))
         elif path.endswith("/responses"):
-            events = _responses(body, self.server.hold)
-            if not self.server.ends_turns and is_turn(body):
-                events[-1]["response"]["end_turn"] = False
-            self._stream(events)
+            self._stream(_responses(body, self.server.hold))
         elif path.endswith("/chat/completions") and body.get("stream"):
             self._send_events(f"data: {json.dumps(_completion(body, self.server.hold))}\n\ndata: [DONE]\n\n")
         elif path.endswith("/chat/completions"):

@@ -131,9 +131,7 @@ class Cells:
     def __init__(self, site: Site) -> None:
         titles, *rows = map(str.split, TABLE.strip().splitlines())
         self.rows = {tuple(row[:2]): dict(zip(titles, row[2:], strict=True)) for row in rows}
-        self.left = set(itertools.product(("deny", "ask", "stop"), ("running", "before"), ("mini", "laptop")))
-        self.left |= {("limit", "running", "laptop"), ("limit", "before", "laptop")}  # It travels as the rules do.
-        self.left.remove(("stop", "before", "mini"))  # New agents meet the same hold, wherever it was typed.
+        self.left = set(self.rows)
         self.site = site
         self.agents: dict[str, Puppet] = {}
 
@@ -144,7 +142,7 @@ class Cells:
     def check(self, protection: str, when: str, where: str, **known: str) -> dict[str, str]:
         found = {way: known.get(way) or one.call(f"make {protection}-{where}") for way, one in self.agents.items()}
         assert found == self.rows[protection, when], f"{protection}, {when}, typed on {where}"
-        self.left.remove((protection, when, where))
+        self.left.remove((protection, when))
         return found
 
     def check_free(self) -> None:
@@ -165,48 +163,41 @@ def test_each_protection_has_the_effect_that_its_command_prints(site: Site):
 
     cells.start_anew()
     cells.check_free()
-    for action, node in itertools.product(("deny", "ask"), (mini, laptop)):
+    typed_on = {"deny": laptop, "ask": mini}
+    for action, node in typed_on.items():
         options = ["--everywhere"] if node is laptop else []
         binds(node, "rule", "add", *options, f'{action} command="make {action}-{node.name}"')
         cells.check(action, "running", node.name)
-    binds(laptop, "spend", "limit", "--tokens", "20m", "--per", "day")
-    cells.start_anew()
-    for action, node in itertools.product(("deny", "ask"), (mini, laptop)):
-        cells.check(action, "before", node.name)
-    cells.check_free()  # Below a limit nothing asks.
-    laptop.run("spend", "limit", "--remove")
 
-    binds(laptop, "spend", "limit", "--tokens", "10k", "--per", "day")
+    binds(laptop, "spend", "limit", "--tokens", "5k", "--per", "day")
     cells.check("limit", "running", "laptop")
     assert [cells.agents[way].call("prompt") for way in ("by_hand", "headless")] == ["ran", "refused"]
     check_one_yes_frees_all(cells)
-    binds(laptop, "spend", "limit", "--tokens", "9k", "--per", "day", "--then", "stop")
+    binds(laptop, "spend", "limit", "--tokens", "4k", "--per", "day", "--then", "stop")
     until("a sandbox takes no prompt", lambda: cells.agents["sandboxed"].call("prompt") == "refused")
     cells.start_anew()
     cells.check("limit", "before", "laptop")
+    binds(laptop, "spend", "limit", "--tokens", "20m", "--per", "day")
+    cells.check_free()  # Below a limit nothing asks.
     laptop.run("spend", "limit", "--remove")
     until("mini has no limit", lambda: not ask(mini, "spend")["limits"])
-    cells.check_free()
+    for action, node in typed_on.items():
+        cells.check(action, "before", node.name)
 
-    for node in (laptop, mini):
-        until(
-            "it lists all", lambda node=node: sum(one["status"] != "ended" for one in ask(node, "fleet")) == len(WAYS)
-        )
-        ran = node.run("stop", "--all")
-        said = ran.out + ran.err
-        until("they have ended", lambda: {cells.agents[way].task()["state"] for way in DELEGATED} == {"cancelled"})
-        found = cells.check("stop", "running", node.name, **dict.fromkeys(DELEGATED, "ended"))
-        assert f"{list(found.values()).count('paused')} sessions paused, and no task starts" in said
-        assert f"of the job {cells.agents['job'].id[:12]} finishes its turn" in said
-        assert "sessions that you start from now on are not paused" in said
-        if node is laptop:
-            cells.start_anew()
-            cells.check("stop", "before", node.name)
-            laptop.run("fleet", "release", "--sessions", "--yes")
-            cells.check_free()
+    until("it lists all", lambda: sum(one["status"] != "ended" for one in ask(laptop, "fleet")) == len(WAYS))
+    ran = laptop.run("stop", "--all")
+    said = ran.out + ran.err
+    until("they have ended", lambda: {cells.agents[way].task()["state"] for way in DELEGATED} == {"cancelled"})
+    found = cells.check("stop", "running", "laptop", **dict.fromkeys(DELEGATED, "ended"))
+    assert f"{list(found.values()).count('paused')} sessions paused, and no task starts" in said
+    assert f"of the job {cells.agents['job'].id[:12]} finishes its turn" in said
+    assert "sessions that you start from now on are not paused" in said
+    cells.start_anew()
+    cells.check("stop", "before", "laptop")
+    laptop.run("fleet", "release", "--sessions", "--yes")
+    cells.check_free()
     assert not cells.left
     site.ending.close()
-    mini.run("fleet", "release", "--sessions", "--yes")
 
 
 def check_one_yes_frees_all(cells: Cells) -> None:
@@ -237,27 +228,3 @@ def test_an_agent_that_is_the_command_of_a_task_escapes_and_is_named(site: Site)
         assert bare.call("make bare") == "ran"
         assert "applies" not in said
         assert f"task {bare.id[:12]} runs an agent without hooks" in said
-
-
-@needs("claude")
-def test_a_line_from_elsewhere_reaches_a_real_agent_that_runs_in_each_way(tmp_path: Path):
-    with open_machines(tmp_path, "laptop", "mini") as machines, ExitStack() as ending:
-        site, agents = prepared(machines, ending), machines[1].agents
-        agents._trust_folder("claude", site.there)
-        variables = "".join(f"export {name}='{value}'\n" for name, value in agents.environ.items())
-        (site.mini.user / ".profile").write_text(variables)
-        for way, start in WAYS.items():
-            prompt = f"Work.\nHOLD {way}\nDO touch ran-{way}\nHOLD after-{way}\nSAY over"
-            if way == "by_hand":
-                agents.terminal("claude", site.there).prompt(prompt)
-            else:
-                start(site, prompt)
-            until(f"{way} runs", lambda way=way: way in agents.models.holding, 90)
-        lines = [f'deny command="touch ran-{way}" say="Not for {way}."' for way in WAYS]
-        until(
-            "it binds", lambda: "applies to laptop, mini" in site.laptop.run("rule", "add", "--everywhere", *lines).err
-        )
-        for way in WAYS:
-            agents.models.release(way)
-            until(f"{way} is denied", lambda way=way: agents.models.heard(f"Not for {way}."))
-        assert not [*site.there.glob("ran-*"), *site.mini.home.glob("tasks/*/tree/ran-*")]

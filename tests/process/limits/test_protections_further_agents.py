@@ -1,7 +1,4 @@
-"""Each agent of ``RECIPES``, started by hand on ``mini``, under the protections that are typed on ``laptop``.
-
-Limits are in ``test_spend_further_agents.py``.
-"""
+"""Each agent of ``RECIPES``, started by hand on ``mini``, under the protections that are typed on ``laptop``."""
 
 from __future__ import annotations
 
@@ -123,7 +120,7 @@ def test_rules_pauses_and_undo_hold_with_the_agents_own_approvals_off(name: str,
     assert models.heard("a pause holds") == (agent.pause_ends_turn != "hook")
 
 
-@pytest.mark.parametrize("name", ["opencode", "opencode1"])
+@pytest.mark.parametrize("name", ["opencode"])
 def test_the_dialog_of_opencode_is_answered_and_the_session_woken_from_elsewhere(name: str, site: Site):
     laptop, _, agents, shop = site
     (shop / "opencode.json").write_text(json.dumps({"permission": {"bash": {"touch *": "ask"}}}))

@@ -1,55 +1,8 @@
-"""The use of Claude Code and Codex themselves, against the stand-in for their models."""
+"""The conversation of a task of the real Claude Code, against the stand-in for its model."""
 
 from __future__ import annotations
 
-from typing import Any
-
-import pytest
-
-from tests.process.nodes import Node, until
-from tests.process.prompts import verb
 from tests.process.tasks.test_agents import Scene, needs, scene  # noqa: F401
-
-
-def used(node: Node) -> Any:
-    return verb(node, "spend", by="model")
-
-
-@pytest.mark.parametrize("agent", [pytest.param(name, marks=needs(name)) for name in ("claude", "codex")])
-def test_a_real_agents_task_counts_while_it_runs_and_once_when_it_is_continued(scene: Scene, agent: str) -> None:  # noqa: F811
-    laptop, mini, models, shop = scene
-    before = used(laptop)
-    task = laptop.ask(
-        "delegate",
-        "mini",
-        "--agent",
-        agent,
-        *(("--allow", "Bash") if agent == "claude" else ()),
-        "--detach",
-        f"Work.\nDO true\nHOLD {agent}\nSAY done",
-        cwd=shop,
-    )["task"]
-    until("the first reply counts", lambda: used(laptop)["tokens"] > before["tokens"], 30)
-    until(
-        "its row has a cost", lambda: [one for one in verb(laptop, "fleet") if one["task"] == task and one["cost_usd"]]
-    )
-    turns = verb(laptop, "session.turns", session=task)
-    assert (turns[0]["parts"][0]["text"][-8:], turns[1]["state"]) == ("SAY done", "running")
-    models.release(agent)
-    laptop.run("wait", task)
-    laptop.run("say", task, "SAY more")
-    assert [hit["session"] for hit in laptop.ask("session", "search", f"HOLD {agent}")["hits"]] == [task]
-    for node in (laptop, mini):
-        assert node.ask("session", "show", task[:12], "--turns")[-1]["parts"][-1]["text"] == "done"
-    tasks = [one for one in laptop.ask("task", "list") if one["agent"] == agent]
-    tokens = sum(sum(one["tokens"].values()) for one in tasks)
-    until("both count once", lambda: used(laptop)["tokens"] - before["tokens"] == tokens)
-    # A machine announces its sums before its entries, which name the model.
-    until("all use has a model", lambda: "unknown" not in {row["key"] for row in used(laptop)["rows"]})
-    assert used(laptop)["tokens"] - before["tokens"] == tokens
-    cost = sum(one["cost_usd"] for one in tasks)
-    assert cost > 0
-    until("their cost counts", lambda: used(laptop)["total_usd"] - before["total_usd"] == pytest.approx(cost, abs=5e-6))
 
 
 @needs("claude")

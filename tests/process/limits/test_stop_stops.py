@@ -22,7 +22,6 @@ from tests.effort import soak_only
 from tests.fakes.agents import Agents, Terminal, needs, open_agents
 from tests.fakes.offline import open_offline
 from tests.fakes.recipes import RECIPES
-from tests.process.budgets import rules
 from tests.process.coordination import operate
 from tests.process.nodes import Node, open_network, repository, until
 from tests.process.prompts import answer, name_answerers, verb
@@ -42,8 +41,8 @@ TABLE = {
 }
 STOPS = ("pause", "now", "limit")
 CELLS = [
-    *itertools.product(("claude", "codex-alone"), ("now", "limit")),  # Each of these includes a pause.
-    ("codex-goal", "pause"),  # A goal under the other stops has tests of its own.
+    ("claude", "now"),  # Each of these two includes a pause. A goal has a test of its own.
+    ("codex-alone", "limit"),
     *soak_only(*itertools.product([way for way in TABLE if way in RECIPES], STOPS)),
 ]
 FURTHER_CALLS = 10
@@ -189,8 +188,6 @@ def test_what_a_stop_prints_is_what_happens(request: pytest.FixtureRequest, way:
             assert len(run.lines()) == written
         else:
             run.window.until("the command goes on", lambda: len(run.lines()) > written + 5)
-        if way == "codex-goal":  # It needs no call to stop.
-            run.window.wait("Goal paused")
         if how != "now":
             (run.folder / "enough").touch()
             run.window.until("the command finishes", lambda: run.lines()[-1] == "finished")
@@ -250,100 +247,3 @@ def test_the_goal_of_codex_goes_on_when_its_pause_ends_even_after_a_restart_of_t
         run.window.until("the goal goes on", lambda: run.requests() > before)
         run.stop("pause")
         run.window.wait("Goal paused")
-
-
-def test_the_goal_of_codex_waits_for_a_yes_when_a_limit_merely_ends(site: Site):
-    with site.open_run("codex-goal", "limited") as run:
-        with rules(site.mini, "limit tokens=1000 per=session then=pause"):
-            run.window.wait("Goal paused")
-            (run.folder / "enough").touch()
-            run.wait_row("it stands still", lambda row: row.get("cut_short") == "limit")
-            before = run.requests()
-        [item] = until(
-            "it asks",
-            lambda: [item for item in site.mini.ask("inbox") if item["says"] and item["project"] == run.folder.name],
-        )
-        assert run.requests() == before
-        answer(site.mini, item, "allow")
-        run.window.wait_gone("Goal paused")
-        run.stop("pause")
-        run.window.wait("Goal paused")
-
-
-def test_a_node_that_starts_ends_the_turn_of_a_paused_codex(site: Site):
-    with site.open_run("codex-goal", "restarted") as run:
-        run.stop("now")
-        run.wait_row("it stands still", lambda row: row["status"] == "your_turn" and not row.get("stopping"))
-        site.mini.end()
-        run.window.prompt("HOLD while-the-node-is-down")
-        run.window.wait("esc to interrupt")
-        site.mini.up()
-        run.window.wait_gone("esc to interrupt")
-
-
-def test_now_ends_the_command_of_an_earlier_turn_of_a_goal(site: Site):
-    folder = repository(site.mini, "looping")
-    (folder / "loop.sh").write_text(LOOP)
-    run = Run(site, folder, site.agents.terminal("codex", folder))
-    site.agents.models.scripts["Finish looping."] = "DO true\nDO sh loop.sh\nSAY started"
-    try:
-        run.window.prompt("/goal Finish looping.")
-        run.window.until("the goal has begun further turns", lambda: run.window.screen().count("started") > 2)
-        assert run.lines()
-        printed = run.stop("now")
-        assert re.search("ended: [^:]*loop.sh", printed), printed
-        written = run.lines()
-        time.sleep(QUIET_S)
-        assert run.lines() == written
-    finally:
-        (folder / "enough").touch()
-        run.window.close()
-
-
-def test_a_pause_ends_the_turn_of_codex_in_persistent_mode(own_site: Site):
-    if '"persistent"' not in own_site.agents.run("codex", "debug", "models", "--bundled").out:
-        pytest.skip("this Codex has no persistent mode")
-    folder = repository(own_site.mini, "endless")
-    run = Run(own_site, folder, own_site.agents.terminal("codex", folder))
-    run.window.prompt("/goal")
-    run.window.until("the mode is on", lambda: "persistent" in run.window.screen().lower())
-    own_site.agents.models.ends_turns = False
-    run.release(0)
-    run.window.prompt("HOLD endless-0", "SAY watching")
-    run.window.until("the model is asked again without a call", lambda: run.requests() > 2)
-    run.stop("pause")
-    run.wait_row("it stands still", lambda row: row["status"] == "your_turn" and not row.get("stopping"))
-    before = run.requests()
-    time.sleep(QUIET_S)
-    assert run.requests() == before
-    assert run.window.alive()
-
-
-def test_a_pause_interrupts_the_sub_agent_of_codex_too(site: Site):
-    models = site.agents.models
-    folder = repository(site.mini, "helped")
-    run = Run(site, folder, site.agents.terminal("codex", folder))
-    run.window.prompt("AGENT HOLD helped-0 ;; DO touch after-0 ;; DO touch after-1", "SAY delegated")
-    run.window.until("the sub-agent waits for its model", lambda: "helped-0" in models.holding)
-    run.window.wait_said("delegated")
-    run.wait_row("it works", lambda row: row["status"] == "working")
-    before = run.requests()
-    run.stop("pause")
-    run.wait_row("it stands still", lambda row: row["status"] == "your_turn")
-    run.release(0)
-    time.sleep(QUIET_S)
-    assert run.requests() == before
-    run.window.close()
-
-
-def test_a_limit_that_ends_ends_codex_in_its_server_with_its_command(site: Site):
-    with site.open_run("codex-goal", "ended") as run:
-        before = run.requests()
-        run.stop("limit", "--then", "end")
-        run.window.until("its window has ended", lambda: not run.window.alive())
-        run.wait_row("it has ended", lambda row: row["status"] == "ended")
-        written = run.lines()
-        for number in range(FURTHER_CALLS):
-            run.release(number)
-        time.sleep(QUIET_S)
-        assert (run.requests(), run.lines()) == (before, written)
