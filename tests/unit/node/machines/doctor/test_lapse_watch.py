@@ -86,6 +86,7 @@ async def test_unguarded_sessions_leave_one_item_until_it_is_dismissed(tmp_path:
         machine.missed = known
         await machine.items[0].dismiss()
         assert watch.warnings() == []
+        await wait_for(lambda: not machine.items)
 
     machine.missed = known | {"later": MissedCall("c", 70_000, 70_100, 70_200)}
     async with machine.running() as watch:

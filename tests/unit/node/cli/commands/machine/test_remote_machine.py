@@ -47,7 +47,11 @@ def test_each_machine_gets_only_the_rights_that_were_typed_for_it(
         result = {"applied": True, "settings": ASKING | {"updates": "mine"}}
         return Output({"code": "0", "result": json.dumps(result)}, deque())
 
-    cli.replies |= {"status": STATUS, "trust.gaps": {"answers_for": {}}, "config.set": {"applied": True}}
+    cli.replies |= {
+        "status": STATUS,
+        "trust.gaps": {"answers_for": {}, "inherited": {"mini1": ["updates"]}},
+        "config.set": {"applied": True},
+    }
     cli.replies["trust.show"] = {"settings": ASKING}
     console = cli.console("".join(f"{answer}\n" for answer in typed))
     remote = RemoteMachine(SimpleNamespace(destination="mini", run=run), console)
@@ -59,6 +63,10 @@ def test_each_machine_gets_only_the_rights_that_were_typed_for_it(
     about_mini = cli.sent("trust.change")[0]
     assert (about_mini["machine"], about_mini["sessions"]) == ("mini1", "yes" if typed == "y" else "no")
     assert about_mini["must_ask"] == ("no" if here else None)
+    assert about_mini["refused"] == ([] if typed == "y" else ["updates"])
+    # After a no, the other machines ask for themselves; only a yes to all trusts the new one.
+    trusts = [change["trust"] for change in cli.sent("trust.change")[1:]]
+    assert trusts == {"y": [True], "c": [False]}.get(typed[0], [])
 
 
 @pytest.mark.parametrize(
