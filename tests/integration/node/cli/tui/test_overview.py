@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from typing import Any
 
+import pytest
 from textual import events
 
 from node.cli.tui.dialogs import Field
@@ -12,7 +13,8 @@ from node.cli.tui.graph_view import PAN_COLUMNS
 from node.cli.tui.overview import JOBS, job_entries
 from node.cli.tui.panes.knowledge import lesson_nodes
 from node.cli.tui.tree import View
-from tests.fakes.fleet_screen import by_menu, on_asyncio, press, sample, shows, text_of, until
+from tests.fakes.answers import NOTE
+from tests.fakes.fleet_screen import by_menu, on_asyncio, press, row, sample, shows, state_of, text_of, until
 from tests.integration.node.cli.tui.test_app import HOSTILE, B, click, screen
 from tests.integration.node.cli.tui.test_job_panes import running_job
 
@@ -126,3 +128,43 @@ def test_lessons_that_share_a_file_stand_behind_it():
         "src/a/x.py/1",
         "src/a/x.py/2",
     ]
+
+
+@on_asyncio
+async def test_lessons_are_filtered_and_drawn_by_folders_and_files():
+    cents = NOTE | {"category": "lesson", "text": "Use cents", "files": ["src/tax.py"]}
+    gen = cents | {"lesson": "les-9", "text": "Run make gen", "files": []}
+    async with screen(state_of(row("lead")), size=(120, 30)) as app:
+        app.client.answers |= {"hive.lessons": [cents, gen], "hive.contents": [], "profile.show": {"project": "shop"}}
+        await press(app, *by_menu("lessons"))
+        await shows(app, "Use cents", "Run make gen")
+        await press(app, "/", *"tax.py", "enter")
+        await shows(app, "Lessons with tax.py", "shop: 1 lesson,")
+        assert "Run make gen" not in text_of(app)
+        await press(app, "escape", "tab")
+        await shows(app, "◉ (root)", "◉ src", "tax.py", "Run make gen")
+
+
+@pytest.mark.parametrize(
+    ("keys", "verb", "more"),
+    [
+        (("y", "enter"), "hive.accept", {"contents": ["seen"]}),
+        (("n", "enter"), "hive.withdraw", {"mute": True}),
+        (("x", "y"), "hive.forget", {}),
+    ],
+)
+@on_asyncio
+async def test_a_lesson_is_decided_on_only_after_its_question(
+    keys: tuple[str, str], verb: str, more: dict[str, object]
+):
+    lesson = NOTE | {"category": "lesson", "text": "Use cents", "files": []}
+    contents = [lesson | {"id": lesson["lesson"], "content": "seen"}]
+    async with screen(state_of(row("lead")), size=(120, 30)) as app:
+        app.client.answers |= {"hive.lessons": [lesson], "hive.contents": contents, "profile.show": {"project": "shop"}}
+        app.client.answers[verb] = {}
+        await press(app, *by_menu("lessons"))
+        await shows(app, "Use cents", "applies")
+        await press(app, keys[0])
+        assert not app.client.asked(verb)
+        await press(app, keys[1])
+        assert await until(verb, lambda: app.client.asked(verb)) == [{"lessons": [lesson["lesson"]], **more}]

@@ -111,3 +111,21 @@ def test_the_search_for_repositories_follows_no_link(tmp_path: Path) -> None:
     write(tmp_path, {"start/shop/.git/HEAD": "", "elsewhere/vault/.git/HEAD": ""})
     (tmp_path / "start/link").symlink_to(tmp_path / "elsewhere")
     assert list(search_repositories(tmp_path / "start", "hivemesh")) == [tmp_path / "start/shop"]
+
+
+def test_the_tree_of_a_terminal_is_saved_with_its_repository(home: Home, tmp_path: Path) -> None:
+    folder = home.tasks_dir / TASK[:16]
+    make_repository(tree := folder / "tree", {"a": "one\n"})
+    write(tree, {"typed": "only here"})
+    saved = SavedFolder(tmp_path)
+    saved.save(take_inventory(home, tmp_path, None).work)
+    [copy] = saved.path.glob("task-*/tree")
+    assert ((copy / "typed").read_text(), git(copy, "show", "HEAD:a").strip()) == ("only here", "one")
+    assert f"task-{TASK[:16]}" in (saved.path / "README.txt").read_text()
+
+
+def test_the_checkout_of_a_session_that_moved_here_is_saved(home: Home, tmp_path: Path) -> None:
+    write(Path(f"{home.data_dir}-worktrees/moved/0f8fad5b-abcdef"), {"shop/made": "only here"})
+    saved = SavedFolder(tmp_path)
+    saved.save(take_inventory(home, tmp_path, None).work)
+    assert [path.read_text() for path in saved.path.glob("moved-*/shop/made")] == ["only here"]

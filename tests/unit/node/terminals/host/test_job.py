@@ -155,3 +155,15 @@ def test_a_machine_without_tmux_says_so(jobs: TerminalJobs, monkeypatch):
     monkeypatch.setattr("node.terminals.host.server.find_tmux", lambda _: None)
     with pytest.raises(Refused, match="terminals need tmux, and mini has none"):
         TmuxServer(jobs.home, {}).check("mini")
+
+
+@pytest.mark.parametrize("login", ["", "work"])
+async def test_an_agent_gets_the_folder_of_the_chosen_login_and_its_own_options(site: Site, jobs: TerminalJobs, login):
+    usual, work = site.home / ".claude", site.home / ".claude-work"
+    for folder in (usual, work):
+        folder.mkdir()
+    site.settings = replace(site.settings, agent_folders={"claude": (usual, work)})
+    spec = {"terminal": TerminalSpec("claude", login=login, options=("--append-system-prompt", "brief"))}
+    task = site.terminals.task(await site.add("claude", spec=spec, cwd=bytes(site.home)))
+    command = jobs.build(task, None, (), lambda *_: ()).env["HIVEMESH_COMMAND"]
+    assert (f"CLAUDE_CONFIG_DIR={work}" in command, "--append-system-prompt brief" in command) == (bool(login), True)

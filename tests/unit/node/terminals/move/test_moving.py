@@ -18,7 +18,7 @@ import trio
 from mesh.base.db import Database
 from mesh.base.errors import PeerFault, Refused
 from node.base.agents.claude.move import ClaudeFolders
-from node.base.agents.move_files import MAIN
+from node.base.agents.move_files import MAIN, fork_id
 from node.base.messages.move import Claim, Done, Expect, Locate, Marked, Offer, Part, Release, Tree
 from node.base.messages.transfer import PackChunk
 from node.base.operations.call import Call
@@ -32,6 +32,7 @@ from node.terminals.move.handlers import MoveHandlers
 from node.terminals.move.receive_tree import Base, TreeReceiver, check_tree_untrusted
 from node.terminals.move.records import Record, Records
 from node.terminals.move.service import Moves
+from node.terminals.move.session_files import written_and_unsent
 from node.terminals.rights import Access
 from tests.fakes.channels import FakeNetwork
 from tests.fakes.checkouts import User, write
@@ -503,3 +504,130 @@ async def test_an_offer_is_not_stored_once_a_newer_move_has_begun(laptop: Machin
     await laptop.ask(EXPECT)
     assert await laptop.take(OFFER, expect_another) == "unexpected"
     assert (laptop.state, laptop.folders.find(SESSION)) == (None, None)
+
+
+def folder_of(machine: Machine) -> Path:
+    return Path(os.fsdecode(machine.records.get(KEY).folder))
+
+
+def texts_in(folder: Path) -> dict[str, str]:
+    return {path.name: path.read_text() for path in folder.glob("*.txt")}
+
+
+async def go_on(origin: Machine, goal: Machine) -> Path:
+    """End the agent, move its session, and return the folder in which it works now."""
+    for terminal in origin.host.launched:
+        await origin.host.kill(terminal)
+    assert await move(origin, goal, yes=True) == ""
+    return folder_of(goal)
+
+
+def make_shallow(user: User, shop: Path) -> None:
+    origin = user.repository("origin")
+    user.commit(origin, {"a.txt": "two\n"})
+    user.git(user.home, "clone", "-q", "--depth", "1", f"file://{origin}", str(shop))
+
+
+def make_unborn(user: User, shop: Path) -> None:
+    user.git(shop, "init", "-q")
+
+
+def make_detached_work_tree(user: User, shop: Path) -> None:
+    user.git(user.repository("origin"), "worktree", "add", "-q", "--detach", str(shop))
+
+
+@pytest.mark.parametrize("make", [make_shallow, make_unborn, make_detached_work_tree])
+async def test_an_unusual_checkout_goes_there_and_back_with_every_file(
+    mini: Machine, laptop: Machine, monkeypatch, make
+):
+    monkeypatch.setattr(change, "STILL_S", 0)
+    make(User(mini.home), shop := mini.home / "shop")
+    write(shop, {"a.txt": "changed\n", "new.txt": "untracked\n"})
+    sent = texts_in(shop)
+    there = await go_on(mini, laptop)
+    assert texts_in(there) == sent
+    write(there, {"made.txt": "there\n"})
+    assert await go_on(laptop, mini) == shop
+    assert texts_in(shop) == sent | {"made.txt": "there\n"}
+
+
+async def test_a_session_outside_a_repository_returns_to_its_folder_with_its_new_words(mini: Machine, laptop: Machine):
+    write(shop := mini.home / "shop", {"notes.txt": "stays\n"})
+    assert texts_in(await go_on(mini, laptop)) == {}
+    with laptop.folders.find(SESSION).open("a") as file:
+        file.write(json.dumps({"type": "user", "uuid": "later", "message": {"role": "user"}}) + "\n")
+    assert await go_on(laptop, mini) == shop
+    assert [json.loads(line)["uuid"] for line in mini.folders.find(SESSION).read_text().splitlines()] == [
+        "hello",
+        "later",
+    ]
+    assert texts_in(shop) == {"notes.txt": "stays\n"}
+
+
+async def test_a_session_whose_earlier_checkout_was_deleted_gets_a_new_one(mini: Machine, laptop: Machine, monkeypatch):
+    monkeypatch.setattr(change, "STILL_S", 0)
+    make_unborn(User(mini.home), shop := mini.home / "shop")
+    write(shop, {"a.txt": "one\n"})
+    there = await go_on(mini, laptop)
+    await go_on(laptop, mini)
+    shutil.rmtree(there)
+    assert texts_in(await go_on(mini, laptop)) == {"a.txt": "one\n"}
+
+
+async def test_a_fork_has_its_own_id_and_the_files_and_leaves_its_source_running(mini: Machine, laptop: Machine):
+    make_unborn(User(mini.home), shop := mini.home / "shop")
+    write(shop, {"a.txt": "one\n"})
+    await mini.add("claude", session=SESSION)
+    assert await laptop.ask(replace(EXPECT, fork=True)) == ""
+    assert await mini.ask(replace(RELEASE, fork=True, yes=True)) == ""
+    forked = fork_id(MOVE, SESSION)
+    assert "hello" in laptop.folders.find(forked).read_text()
+    assert texts_in(Path(os.fsdecode(laptop.records.get(("claude", forked)).folder))) == {"a.txt": "one\n"}
+    assert (laptop.folders.find(SESSION), len(laptop.host.launched)) == (None, 1)
+    assert (mini.state, mini.host.killed) == (state.HERE, [])
+
+
+async def test_a_fork_on_the_same_machine_opens_a_second_terminal_in_the_sessions_folder(mini: Machine):
+    await mini.add("claude", session=SESSION)
+    assert await mini.ask(replace(RELEASE, fork=True, target=MINI.node)) == ""
+    [opened] = mini.host.launched
+    spec = mini.terminals.task(opened).spec.terminal
+    assert (spec.resume, spec.fork, spec.path) == (SESSION, True, bytes(mini.home / "shop"))
+    assert (mini.state, mini.host.killed) == (state.HERE, [])
+
+
+async def test_the_plan_and_the_to_dos_go_along_and_come_back_changed(mini: Machine, laptop: Machine):
+    plan, todo = f".claude/plans/moved-{SESSION}.md", f".claude/tasks/{SESSION}/1.json"
+    write(mini.home, {plan: "first plan\n", todo: '{"subject": "pelicans"}'})
+    await go_on(mini, laptop)
+    assert [(laptop.home / name).read_text() for name in (plan, todo)] == ["first plan\n", '{"subject": "pelicans"}']
+    write(laptop.home, {plan: "second plan\n"})
+    await go_on(laptop, mini)
+    assert (mini.home / plan).read_text() == "second plan\n"
+
+
+async def test_a_move_waits_until_the_person_has_left_their_own_terminal(mini: Machine, laptop: Machine):
+    seen = []
+
+    async def leave(line: str) -> None:
+        if "leave it with /exit" in line:
+            seen.append((mini.state, laptop.state))
+            mini.watcher.process = None
+
+    mini.watcher.process = object()
+    assert await move(mini, laptop, leave) == ""
+    assert (seen, laptop.state, mini.host.killed) == ([(state.HERE, None)], state.HERE, [])
+
+
+async def test_a_machine_that_lacks_the_login_of_a_session_does_not_take_it(laptop: Machine):
+    assert await laptop.ask(replace(EXPECT, login="work")) == "no_login"
+    assert await laptop.take(replace(OFFER, login="work")) == "unexpected"
+    assert laptop.folders.find(SESSION) is None
+
+
+def test_what_an_agent_wrote_outside_its_tree_or_in_an_ignored_place_is_named(tmp_path: Path):
+    written = ("shop/sent.txt", "shop/findings.log", "shop/build/out", "notes.txt", ".claude/own")
+    write(tmp_path, dict.fromkeys(written, ""))
+    paths, top = [str(tmp_path / name) for name in (*written, "deleted")], tmp_path / "shop"
+    named = written_and_unsent(paths, top, top, ["findings.log", "build"], [tmp_path / ".claude"])
+    assert named == [str(tmp_path / "notes.txt"), "build/out", "findings.log"]
