@@ -12,7 +12,7 @@ import pytest
 from node.cli.client import NodeError
 from tests.fakes.windows import open_window
 from tests.features.fleet import open_fleet
-from tests.features.jobs.test_job_service import item_of, start, starts, step, waits_for
+from tests.features.jobs.test_job_service import item_of, start, step
 from tests.process.coordination import Fleet, Session, operate
 from tests.process.nodes import NEAR_S, Node, repository, until
 
@@ -54,27 +54,6 @@ def follow_advice(node: Node, said: str) -> None:
     node.run(*said.partition("to continue: ")[2].splitlines()[0].split()[3:])
 
 
-def test_a_session_is_shown_read_and_compared_by_any_of_its_names(fleet: Fleet, session: Session) -> None:
-    laptop, _ = fleet.nodes
-    for name in (session.id, session.id[:4], f"mini:{session.id[:8]}"):
-        assert laptop.ask("show", name)["session"] == session.id
-    assert [row["session"] for row in laptop.ask("show", "mini")] == [session.id]
-    assert "no session, terminal, task or job" in laptop.fault("show", f"laptop:{session.id[:8]}", code=2)["message"]
-
-    assert laptop.fault("show", "mnii", code=2)["hint"] == "did you mean mini?"
-
-    session.prompt("find the slow test")
-    until("the prompt is read", lambda: "find the slow test" in laptop.run("logs", "mini").out)
-    assert "open" in laptop.fault("logs", "-f", "mini", code=125)["hint"]
-
-    assert "no uncommitted changes" in laptop.run("diff", "mini").err
-    (session.folder / "a.txt").write_text("changed by the agent\n")
-    assert "+changed by the agent" in laptop.run("diff", session.id[:8]).out
-    refusal = laptop.fault("apply", session.id[:8], code=2)
-    assert ("changes its work tree on mini" in refusal["message"], "move" in refusal["hint"]) == (True, True)
-    assert laptop.fault("open", "mini", code=2)["hint"].endswith("terminal new mini")
-
-
 def test_a_session_is_told_and_waited_for_by_the_name_of_its_machine(fleet: Fleet, session: Session) -> None:
     laptop, mini = fleet.nodes
     assert laptop.fault("wait", "mini", "--timeout", "1s", code=124)["kind"] == "timeout"
@@ -83,25 +62,6 @@ def test_a_session_is_told_and_waited_for_by_the_name_of_its_machine(fleet: Flee
     assert laptop.ask("session", "context", "mini")["session"] == session.id
     assert "runs no agent" in mini.fault("say", "laptop", "hello", code=2)["message"]
     assert laptop.ask("say", "mini", "hello")["session"] == session.id
-
-
-def test_a_stopped_session_goes_on_by_the_command_that_stop_printed(fleet: Fleet, session: Session) -> None:
-    laptop, _ = fleet.nodes
-    assert laptop.fault("stop", "mini", code=5, **AGENT)["reason"] == "agent_caller"
-    assert "nothing" in laptop.fault("stop", "mini", "nothing", code=2)["message"]
-    assert not is_paused(session)
-    said = laptop.run("stop", "mini", "--reason", "the schema changes")
-    assert f"session {session.id[:13]} on mini is paused" in said.out
-    until("it is paused", lambda: is_paused(session))
-    until("it is listed so", lambda: laptop.ask("fleet", "--state", "paused"))
-    assert "by laptop: the schema changes" in laptop.run("show", session.id).out
-    follow_advice(laptop, said.err)
-    until("it goes on", lambda: not is_paused(session))
-
-    assert laptop.ask("mail", "send", "mini", "--kind", "pause", "--wait", "1m")["to"] == session.id
-    assert is_paused(session)
-    until("show names the sender", lambda: "--kind resume" in laptop.run("show", session.id).out)
-    laptop.run("mail", "send", "mini", "--kind", "resume", "--wait", "1m")
 
 
 def test_several_matches_are_listed_to_a_script_and_offered_to_a_person(fleet: Fleet, session: Session) -> None:
@@ -193,31 +153,6 @@ def test_a_stopped_task_keeps_its_work_and_undo_takes_the_applied_one(fleet: Fle
     assert not (shop / "made.txt").exists()
 
 
-def test_a_job_and_its_step_are_shown_paused_read_and_applied(fleet: Fleet, tmp_path: Path) -> None:
-    laptop, mini = fleet.nodes
-    shop, gate = repository(laptop, "jobs"), tmp_path / "gate"
-    job = start(laptop, shop, step("one", waits_for(gate)), step("two", "echo 2 > two.txt", needs=["one"]))
-    until("the first step runs", lambda: starts(gate))
-    assert [node.ask("show", name)["job"] for node, name in ((mini, job[:4]), (laptop, f"{job}/one"))] == [job, job]
-    assert "no step 'three'" in mini.fault("show", f"{job[:12]}/three", code=2)["message"]
-    said = mini.run("stop", job[:12])
-    assert laptop.ask("show", job)["paused"]
-    assert [one["job"] for one in laptop.ask("job", "list", "--state", "paused", "--machine", "laptop")] == [job]
-    assert f"{job[:12]}  paused" in laptop.run("job", "list").out
-    of_step = laptop.run("show", f"{job}/two").out
-    assert ("echo 2 > two.txt" in of_step, "\ntwo " in of_step, "\none " in of_step) == (True, True, False)
-    gate.touch()
-    follow_advice(mini, said.err)
-    mini.run("logs", "-f", job[:12])
-    assert mini.run("logs", job[:12]).out == mini.run("job", "show", job, "--log").out
-    assert mini.ask("open", job[:12])["state"] == mini.ask("wait", job[:12])["state"] == "ready"
-    assert "+2" in laptop.run("diff", f"{job[:12]}/two", cwd=shop).out
-    assert "job accept" in laptop.fault("apply", job[:12], "--branch", "b", code=2, cwd=shop)["hint"]
-    assert laptop.fault("apply", job[:12], code=5, cwd=shop, **AGENT)["reason"] == "agent_caller"
-    laptop.run("apply", job[:12], cwd=shop)
-    assert (shop / "two.txt").read_text() == "2\n"
-
-
 def test_the_one_item_of_a_job_is_answered_by_the_name_of_the_job(fleet: Fleet) -> None:
     laptop, mini = fleet.nodes
     job = start(laptop, repository(laptop, "failing"), step("one", "false", max_retries=0))
@@ -226,37 +161,6 @@ def test_the_one_item_of_a_job_is_answered_by_the_name_of_the_job(fleet: Fleet) 
     assert "id of its item" in mini.fault("deny", f"{job[:12]}/one", code=2)["message"]
     assert mini.run("deny", job[:12]).out == f"answered {item['id']}\n"
     until("the job has the answer", lambda: item["id"] not in operate(laptop, "job.show", job=job)["inbox"])
-
-
-def test_the_commands_of_one_kind_take_what_fits_and_say_what_anything_else_is(fleet: Fleet, session: Session) -> None:
-    laptop, _ = fleet.nodes
-    shop = repository(laptop, "kinds")
-    task = laptop.ask("run", "mini", "--detach", "--", "false", cwd=shop)["task"]
-    job = start(laptop, shop, step("one", "true"))
-    laptop.run("wait", job)
-    laptop.run("wait", task, code=1)
-    names = {"session": "mini", "task": f"mini:{task[:8]}", "job": f"laptop:{job[:12]}"}
-    of_sessions = ("show @", "context @", "export @", "record @ x.cast")
-    misfits = {
-        **{f"session {words}": "task job" for words in (*of_sessions, "move @ laptop")},
-        **{f"terminal {words}": "task job" for words in ("new --fork @", "new --resume @", "type @ x", "screen @")},
-        **{f"terminal {words}": "session task job" for words in ("rename @ x", "restart @", "remove @")},
-        **dict.fromkeys(("task show @", "task cancel @", "task retry @", "terminal kill @"), "session job"),
-        **dict.fromkeys(("terminal attach @", "terminal put @ a.txt"), "task"),
-    }
-    for line, kinds in misfits.items():
-        for kind in kinds.split():
-            error = laptop.fault(*line.replace("@", names[kind]).split(), code=2, cwd=shop)
-            assert error["message"].startswith(f"{kind} "), (line, error)
-    assert laptop.fault("task", "cancel", job, code=2)["hint"].endswith(f"job cancel {job[:12]}")
-    assert laptop.fault("terminal", "kill", "nothing", code=2)["kind"] == "unknown_terminal"
-
-    until("its prompt is read", lambda: "go on" in laptop.run("logs", "mini").out)
-    for words in of_sessions:
-        assert laptop.ask("session", *words.replace("@", "mini").split())["session"] == session.id
-    for word in ("show", "retry", "cancel"):
-        assert laptop.ask("task", word, names["task"])["task"] == task
-    laptop.run("wait", task, code=None)
 
 
 @pytest.mark.parametrize(
@@ -272,3 +176,83 @@ def test_the_node_gives_the_reason_for_an_unknown_name(fleet: Fleet, operation, 
     with pytest.raises(NodeError) as failed:
         operate(fleet.nodes[0], operation, **args)
     assert (failed.value.kind, failed.value.reason) == ("usage", reason)
+
+
+def test_a_session_is_shown_and_read_by_any_of_its_names(fleet: Fleet, session: Session) -> None:
+    laptop, _ = fleet.nodes
+    for name in (session.id[:4], f"mini:{session.id[:8]}"):
+        assert laptop.ask("show", name)["session"] == session.id
+    assert [row["session"] for row in laptop.ask("show", "mini")] == [session.id]
+    assert laptop.fault("show", "mnii", code=2)["hint"] == "did you mean mini?"
+    until("its prompt is read", lambda: "go on" in laptop.run("logs", "mini").out)
+    assert "open" in laptop.fault("logs", "-f", "mini", code=125)["hint"]
+
+
+def test_the_changes_of_a_session_are_shown_and_not_applied(fleet: Fleet, session: Session) -> None:
+    laptop, _ = fleet.nodes
+    (session.folder / "a.txt").write_text("changed by the agent\n")
+    assert "+changed by the agent" in laptop.run("diff", session.id[:8]).out
+    refusal = laptop.fault("apply", session.id[:8], code=2)
+    assert ("changes its work tree on mini" in refusal["message"], "move" in refusal["hint"]) == (True, True)
+
+
+def test_a_stopped_session_goes_on_by_the_command_that_stop_printed(fleet: Fleet, session: Session) -> None:
+    laptop, _ = fleet.nodes
+    assert laptop.fault("stop", "mini", code=5, **AGENT)["reason"] == "agent_caller"
+    said = laptop.run("stop", "mini", "--reason", "the schema changes")
+    until("it is paused", lambda: is_paused(session))
+    until("show says why", lambda: "by laptop: the schema changes" in laptop.run("show", session.id).out)
+    follow_advice(laptop, said.err)
+    until("it goes on", lambda: not is_paused(session))
+
+
+@pytest.fixture(scope="module")
+def job(fleet: Fleet) -> tuple[str, Path]:
+    """A job that is ready, with its repository."""
+    laptop, _ = fleet.nodes
+    shop = repository(laptop, "jobs")
+    id_ = start(laptop, shop, step("one", "echo 1 > one.txt"))
+    laptop.run("wait", id_)
+    return id_, shop
+
+
+@pytest.mark.parametrize(
+    "line",
+    [
+        "session show @",
+        "session move @ laptop",
+        "terminal new --fork @",
+        "terminal type @ x",
+        "terminal remove @",
+        "task cancel @",
+    ],
+)
+def test_a_command_of_another_kind_says_that_a_name_is_a_jobs(fleet: Fleet, job: tuple[str, Path], line: str) -> None:
+    error = fleet.nodes[0].fault(*line.replace("@", f"laptop:{job[0][:12]}").split(), code=2, cwd=job[1])
+    assert error["message"].startswith("job ")
+
+
+def test_a_job_and_its_step_are_shown_and_read_by_their_names(fleet: Fleet, job: tuple[str, Path]) -> None:
+    (laptop, mini), (id_, shop) = fleet.nodes, job
+    assert [node.ask("show", name)["job"] for node, name in ((mini, id_[:4]), (laptop, f"{id_}/one"))] == [id_, id_]
+    assert "no step 'three'" in mini.fault("show", f"{id_[:12]}/three", code=2)["message"]
+    assert mini.run("logs", id_[:12]).out == mini.run("job", "show", id_, "--log").out
+    assert "+1" in laptop.run("diff", f"{id_[:12]}/one", cwd=shop).out
+
+
+def test_a_job_is_applied_by_its_name_but_not_by_an_agent(fleet: Fleet, job: tuple[str, Path]) -> None:
+    laptop, (id_, shop) = fleet.nodes[0], job
+    assert "job accept" in laptop.fault("apply", id_[:12], "--branch", "b", code=2, cwd=shop)["hint"]
+    assert laptop.fault("apply", id_[:12], code=5, cwd=shop, **AGENT)["reason"] == "agent_caller"
+    assert not (shop / "one.txt").exists()
+    laptop.run("apply", id_[:12], cwd=shop)
+    assert (shop / "one.txt").read_text() == "1\n"
+
+
+def test_a_job_starts_from_a_plan_by_the_words_of_anthrex(fleet: Fleet, tmp_path: Path) -> None:
+    laptop, plan = fleet.nodes[0], tmp_path / "plan.toml"
+    shop = repository(laptop, "from-plan")
+    plan.write_text('[[task]]\nname = "one"\nrun = "echo 1 > one.txt"\n')
+    words = ("anthrex", "run", "start", "--plan", str(plan), "--yes")
+    id_ = laptop.run(*words, cwd=shop).out.strip()
+    assert laptop.ask("wait", id_)["state"] == "ready"

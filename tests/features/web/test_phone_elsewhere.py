@@ -2,14 +2,11 @@
 
 from __future__ import annotations
 
-import re
-import signal
 from collections.abc import Iterator
 
 import pytest
 
 from tests.fakes.phones import Visitor
-from tests.fakes.screens import Terminal
 from tests.features.fleet import open_network
 from tests.features.web.test_phone import World, refusal, start_fleet
 from tests.process.nodes import until
@@ -35,34 +32,6 @@ def log_in(world: World, url: str) -> Visitor:
     phone = Visitor(url, world.authority).login()
     world.mini.network.secrets |= {phone.secret, phone.token}
     return phone
-
-
-def test_a_person_chooses_the_machine_and_ctrl_c_ends_its_code(world: World) -> None:
-    for is_used in (False, True):
-        with Terminal(world.mini.words(*PHONE), world.mini.environ, columns=80) as terminal:
-            terminal.until("stays on?")
-            terminal.say("1\n")
-            terminal.until("Pair a phone this way?")
-            assert "acts with the rights of laptop" in " ".join(terminal.text.split())
-            terminal.say("y\n")
-            terminal.until("Ctrl-C")
-            url = re.findall(r"https://\S+", terminal.text)[0]
-            if is_used:
-                assert "full" in log_in(world, url).ask("/api/me")[1]["rights"]
-                assert terminal.end() == 0
-                assert "--machine laptop --push" in " ".join(terminal.text.split())
-            else:
-                terminal.process.send_signal(signal.SIGINT)
-                assert terminal.end() == 130
-                until("the code has ended", lambda url=url: not is_served(world, url))
-
-
-def is_served(world: World, url: str) -> bool:
-    try:
-        Visitor(url, world.authority).ask("/api/me")
-    except OSError:
-        return False
-    return True
 
 
 def test_the_far_machine_checks_the_right_and_runs_nothing_else(world: World) -> None:

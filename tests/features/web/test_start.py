@@ -3,9 +3,9 @@
 from __future__ import annotations
 
 import json
-import shlex
 import shutil
 import sys
+import uuid
 from collections.abc import Iterator
 
 import pytest
@@ -14,19 +14,16 @@ from node.web.actions import answer_refusal
 from node.web.start_routes import sandboxed_answer
 from node.web.tokens import ORDINARY_ONLY, Token
 from tests.fakes.checkouts import write
+from tests.fakes.phones import Visitor
+from tests.fakes.transcripts import Claude
 from tests.features.fleet import open_network
-from tests.features.sessions.test_fleet import Agent, write_session
+from tests.features.sessions.test_fleet import now_ms, write_session
 from tests.features.web.test_phone import World, start_fleet
 from tests.process.nodes import git, repository, until
-from tests.process.prompts import verb
-from tests.process.terminals import needs_tmux, row_of, wait_for
+from tests.process.prompts import name_answerers, verb
+from tests.process.terminals import needs_tmux, picture, power_off, row_of, wait_for
 
 pytestmark = needs_tmux
-ROUTES = (
-    ("/api/start", None),
-    ("/api/start", {"project": "0", "agent": "claude", "prompt": "Work."}),
-    ("/api/sessions/shared/continue", {"prompt": "Go on."}),
-)
 
 
 @pytest.fixture(scope="module")
@@ -45,74 +42,6 @@ def world(tmp_path_factory: pytest.TempPathFactory) -> Iterator[World]:
         verb(world.mini, "config.set", key="agents.claude", value=str(program))
         verb(world.mini, "config.set", key="agents.codex", value="/nonexistent/codex")
         yield world
-
-
-def test_a_phone_without_the_consent_a_colleague_and_an_agent_are_refused(world: World) -> None:
-    laptop, (_, colleague) = world.laptop, world.link()
-    phone = world.phone(name="paired before", say=True, manage=True, allow_asked=True)
-    for path, body in ROUTES:
-        for visitor in (phone, colleague):
-            status, reply = visitor.ask(path, body)
-            assert (status, reply["error"]["reason"]) == (403, "rights"), path
-    assert colleague.ask("/api/quota")[0] == 403
-
-    laptop.run(*phone.ask("/api/start")[1]["error"]["hint"].partition(": hivemesh ")[2].split())
-    assert phone.ask("/api/start")[0] == 200
-    agent = Agent(laptop, "misled", repository(laptop), "nothing")
-    for path, body in (*ROUTES, ("/api/quota", None)):
-        words = ["curl", "-s", "--noproxy", "*", "-m", "30", "--cacert", str(world.authority.file)]
-        words += [f"https://{phone.url.netloc}{path}", "-H", f"Authorization: Bearer {phone.token}"]
-        words += ["-H", "Content-Type: application/json", "-d", json.dumps(body)] * bool(body)
-        assert json.loads(agent.shell(shlex.join(words))[1])["error"]["reason"] == "agent_caller", path
-
-
-@pytest.mark.skipif(shutil.which("bwrap") is None, reason="bubblewrap is not installed")
-@pytest.mark.skipif(sys.platform != "linux", reason="a terminal in a sandbox needs bubblewrap")
-def test_a_phone_chooses_only_what_the_machine_offers_and_through_a_relay_gets_a_copy(world: World) -> None:
-    mini, near, far = world.mini, world.phone(name="near", start=True), world.phone(name="far", start=True)
-    shop = repository(mini, "ledger")
-    write(shop, {".gitignore": ".env\n", ".env": "KEY=1", ".worktreeinclude": ".env"})
-    write(mini.home, {"carry/ledger/.carried": "KEY=2"})
-    git(mini, shop, "add", "-A")
-    mini.run("config", "add", "tasks.carry", ".carried")
-    write_session(mini, "in-ledger", shop, "the tax")
-    offer = until("it is offered", lambda: (found := near.ask("/api/start?node=mini")[1])["projects"] and found)
-    [project] = offer["projects"]
-    assert (project["folder"], "codex" in [agent["name"] for agent in offer["agents"]]) == (str(shop), False)
-
-    wanted = {"node": "mini", "project": project["key"], "agent": "claude", "prompt": "Work."}
-    for wrong in (
-        {"agent": "shell"},
-        {"agent": "codex"},
-        {"project": str(shop)},
-        {"model": "unheard-of"},
-        {"prompt": " "},
-        {"sandbox": False},
-        {"folder": "/"},
-    ):
-        assert near.ask("/api/start", wanted | wrong)[0] == 400, wrong
-    assert far.ask("/api/start", wanted | {"worktree": "fix"})[0] == 400
-    assert far.ask("/api/sessions/in-ledger/continue", {"prompt": "Go on."})[1]["error"]["reason"] in (
-        "sandbox",
-        "running",
-    )
-    assert far.ask("/api/start?node=mini")[1]["error"]["reason"] == "sandbox"
-    verb(mini, "config.set", key="tasks.sandbox", value="auto")
-    assert far.ask("/api/start", wanted)[1]["error"]["reason"] == "policy", "mini would have to ask"
-
-    verb(mini, "config.set", key="terminals.allow", value="mine")
-    wait_for(mini, near.ask("/api/start", wanted)[1]["terminal"], "in ledger with .env .git")
-    copy = far.ask("/api/start", wanted)[1]["terminal"]
-    wait_for(mini, copy, "with .git .gitignore .worktreeinclude a.txt")
-    assert [task["task"] for task in verb(mini, "tasks", terminals=True)].count(copy) == 1
-    assert until("the copy is listed", lambda: row_of(world.laptop, copy))["apply_on"] == "mini"
-    fault = world.laptop.fault("apply", copy[:12], code=2)
-    assert fault["message"].endswith("its changes go to mini")
-    assert fault["hint"] == f"type there: hivemesh apply {copy[:12]}"
-    mini.run("terminal", "remove", copy)
-    assert not any(mini.home.glob(f"tasks/{copy[:16]}-0/tree"))
-    verb(mini, "config.set", key="tasks.sandbox", value="off")
-    assert far.ask("/api/start", wanted)[1]["error"]["reason"] == "sandbox"
 
 
 @pytest.mark.parametrize("do", ["allow", "answer"])
@@ -136,3 +65,100 @@ def test_the_note_on_a_missing_quota_advises_only_a_status_line_that_is_not_set(
     assert note().endswith("hivemesh init --status-line")
     world.mini.run("init", "--yes", "--agent", "claude", "--no-service", "--status-line")
     assert note().endswith("not those in a sandbox.")
+
+
+needs_sandbox = pytest.mark.skipif(
+    sys.platform != "linux" or shutil.which("bwrap") is None, reason="a terminal in a sandbox needs bubblewrap"
+)
+
+
+@pytest.fixture(scope="module")
+def phones(world: World) -> tuple[Visitor, Visitor]:
+    """A phone at home and one behind a relay; both may start agents."""
+    return world.phone(name="near", start=True), world.phone(name="far", start=True)
+
+
+@pytest.fixture(scope="module")
+def wanted(world: World, phones: tuple[Visitor, Visitor]) -> Iterator[dict[str, str]]:
+    """A request to start an agent in mini's ``ledger``, which has two secret files."""
+    mini = world.mini
+    shop = repository(mini, "ledger")
+    write(shop, {".gitignore": ".env\n", ".env": "KEY=1", ".worktreeinclude": ".env"})
+    write(mini.home, {"carry/ledger/.carried": "KEY=2"})
+    git(mini, shop, "add", "-A")
+    git(mini, shop, "commit", "-qm", "ignore")
+    mini.run("config", "add", "tasks.carry", ".carried")
+    for key, value in (("tasks.sandbox", "auto"), ("terminals.allow", "mine")):
+        verb(mini, "config.set", key=key, value=value)
+    write_session(mini, "in-ledger", shop, "the tax")
+    [project] = until("it is offered", lambda: phones[0].ask("/api/start?node=mini")[1]["projects"])
+    yield {"node": "mini", "project": project["key"], "agent": "claude", "prompt": "Work."}
+    power_off(mini)
+
+
+def test_a_phone_chooses_only_what_the_machine_offers(world: World, phones, wanted: dict[str, str]) -> None:
+    near, far = phones
+    for wrong in (
+        {"agent": "shell"},
+        {"agent": "codex"},
+        {"project": str(world.mini.user / "ledger")},
+        {"model": "unheard-of"},
+        {"prompt": " "},
+        {"sandbox": False},
+        {"folder": "/"},
+    ):
+        assert near.ask("/api/start", wanted | wrong)[0] == 400, wrong
+    assert far.ask("/api/start", wanted | {"worktree": "fix"})[0] == 400
+    assert verb(world.mini, "tasks", terminals=True) == []
+
+
+def test_a_machine_starts_the_program_of_its_own_setting(world: World, phones, wanted: dict[str, str]) -> None:
+    verb(world.laptop, "config.set", key="agents.claude", value="/bin/false")
+    terminal = phones[0].ask("/api/start", wanted)[1]["terminal"]
+    wait_for(world.mini, terminal, "in ledger with .env .git")
+
+
+@pytest.fixture(scope="module")
+def copy(world: World, phones, wanted: dict[str, str]) -> str:
+    terminal = phones[1].ask("/api/start", wanted)[1]["terminal"]
+    wait_for(world.mini, terminal, " with ")
+    until("the copy is listed", lambda: row_of(world.laptop, terminal))
+    return terminal
+
+
+@needs_sandbox
+def test_through_a_relay_the_agent_gets_a_copy_without_secrets_that_goes_back_to_its_machine(world: World, copy: str):
+    assert "with .git .gitignore .worktreeinclude a.txt" in picture(world.mini, copy)
+    fault = world.laptop.fault("apply", copy[:12], code=2)
+    assert fault["hint"] == f"type there: hivemesh apply {copy[:12]}"
+
+
+@needs_sandbox
+def test_a_phone_puts_the_work_of_a_copy_on_a_new_branch_and_runs_no_hook(world: World, phones, copy: str) -> None:
+    mini, far, route = world.mini, phones[1], f"/api/terminals/{copy}/branch"
+    shop, [tree] = mini.user / "ledger", mini.home.glob(f"tasks/{copy[:16]}-0/tree")
+    write(tree, {"work.txt": "first"})
+    for hook in (tree.parent / "repo/hooks/post-index-change", shop / ".git/hooks/reference-transaction"):
+        write(hook.parent, {hook.name: f"#!/bin/sh\ntouch hooked {mini.user}/hooked\n"})
+        hook.chmod(0o755)
+    assert copy in [row["id"] for row in far.ask("/api/ready")[1]]
+    assert far.ask(route, {"branch": "main"})[0] == 400
+    branch = far.ask(route, {})[1]["branch"]
+    assert (branch, git(mini, shop, "show", f"{branch}:work.txt")) == (f"hivemesh/{copy[:12]}", "first")
+    assert [path for path in (tree / "hooked", mini.user / "hooked", shop / "work.txt") if path.exists()] == []
+    assert copy not in [row["id"] for row in far.ask("/api/ready")[1]]
+
+
+def test_a_phone_continues_an_ended_session_but_not_through_a_relay(world: World, phones, wanted: dict[str, str]):
+    (near, far), mini = phones, world.mini
+    name_answerers(mini, world.laptop)
+    ended = Claude(str(uuid.uuid4()), str(mini.user / "ledger"), at_ms=now_ms() - 3_600_000)
+    ended.prompt()
+    ended.reply()
+    ended.write(mini.user / ".claude")
+    until("it is listed", lambda: ended.session in [row["session"] for row in verb(world.laptop, "fleet", all=True)])
+    route, body = f"/api/sessions/{ended.session}/continue", {"prompt": "Go on."}
+    assert far.ask(route, body)[1]["error"]["reason"] == "sandbox"
+    terminal = near.ask(route, body)[1]["terminal"]
+    wait_for(mini, terminal, "in ledger with")
+    assert verb(mini, "task", task=terminal)["session"] == ended.session

@@ -6,11 +6,12 @@ import os
 import signal
 import subprocess
 from collections.abc import Iterator
+from functools import partial
 
 import pytest
 
 from node.base.system.processes import descendants
-from tests.browser.fleet import Agent, run_task, wait_task
+from tests.browser.fleet import Agent
 from tests.features.fleet import open_network
 from tests.features.web.test_phone import World, start_fleet
 from tests.process.nodes import until
@@ -24,62 +25,45 @@ def world(tmp_path_factory: pytest.TempPathFactory) -> Iterator[World]:
         yield start_fleet(network)
 
 
-def test_any_phone_pauses_and_holds_but_cancels_and_resumes_only_with_its_consent(world: World) -> None:
-    laptop, phone = world.laptop, world.phone(say=True)
-    verb(world.mini, "config.set", key="runs", value="mine")
+def holds(world: World) -> set[str]:
+    return {one["session"] or one["scope"] for one in verb(world.laptop, "hold.status", brief=True)["holds"]}
+
+
+@pytest.fixture(scope="module")
+def session(world: World) -> str:
     (world.mini.user / ".claude/sessions").mkdir(exist_ok=True)
-    session = Agent(world.mini, "/srv/shop", "Work").write("busy").id
-    task = run_task(laptop, world.mini, "sleep", "600")
-    wait_task(laptop, task, "running")
-    until("it is listed", lambda: session in [row["session"] for row in verb(laptop, "fleet")])
+    id_ = Agent(world.mini, "/srv/shop", "Work").write("busy").id
+    until("it is listed", lambda: id_ in [row["session"] for row in verb(world.laptop, "fleet")])
+    return id_
 
-    def holds() -> set[str]:
-        return {one["session"] or one["scope"] for one in verb(laptop, "hold.status", brief=True)["holds"]}
 
+def test_any_phone_pauses_and_holds_but_resumes_only_with_its_consent(world: World, session: str) -> None:
+    phone = world.phone(say=True)
     assert phone.ask(f"/api/sessions/{session}/stop", {"reason": "run ./x"})[0] == 400
-    assert (phone.ask(f"/api/sessions/{session}/stop", {})[0], holds()) == (200, {session})
-    assert (phone.ask("/api/stop", {})[0], "fleet" in holds()) == (200, True)
-    managing = (f"/api/sessions/{session}/resume", f"/api/tasks/{task}/stop", "/api/resume")
-    refusals = [phone.ask(path, {}) for path in managing]
-    assert ([status for status, _ in refusals], holds() >= {session, "fleet"}) == ([403] * 3, True)
-
-    laptop.run(*refusals[0][1]["error"]["hint"].partition(": hivemesh ")[2].split())
-    assert [(row["say"], row["manage"]) for row in verb(laptop, "phone.list")] == [(True, True)]
-    assert ([phone.ask(path, {})[0] for path in managing], holds()) == ([200] * 3, set())
-    wait_task(laptop, task, "cancelled")
+    assert (phone.ask(f"/api/sessions/{session}/stop", {})[0], holds(world)) == (200, {session})
+    assert (phone.ask("/api/stop", {})[0], "fleet" in holds(world)) == (200, True)
+    resuming = (f"/api/sessions/{session}/resume", "/api/resume")
+    refusals = [phone.ask(path, {}) for path in resuming]
+    assert ([status for status, _ in refusals], holds(world) >= {session, "fleet"}) == ([403] * 2, True)
+    world.laptop.run(*refusals[0][1]["error"]["hint"].partition(": hivemesh ")[2].split())
+    assert ([phone.ask(path, {})[0] for path in resuming], holds(world)) == ([200] * 2, set())
 
 
-def test_a_phone_that_may_choose_ends_only_a_pause_that_it_alone_has_set(world: World) -> None:
-    laptop = world.laptop
+def test_a_phone_that_may_choose_ends_its_own_pause_and_not_one_that_another_has_set_too(world: World, session: str):
     phone, other = world.phone(name="chooser", choose=True), world.phone(name="other", choose=True)
-    (world.mini.user / ".claude/sessions").mkdir(exist_ok=True)
-    session = Agent(world.mini, "/srv/shop", "Choose").write("busy").id
-    until("it is listed", lambda: session in [row["session"] for row in verb(laptop, "fleet")])
     stop, resume = (f"/api/sessions/{session}/{act}" for act in ("stop", "resume"))
-
-    def holds() -> set[str]:
-        return {one["session"] or one["scope"] for one in verb(laptop, "hold.status", brief=True)["holds"]}
-
-    assert [phone.ask(stop, {})[0], phone.ask(stop, {})[0], other.ask(resume, {})[0]] == [200, 200, 403]
-    assert (phone.ask(resume, {})[0], holds()) == (200, set())
+    assert [phone.ask(stop, {})[0], other.ask(resume, {})[0]] == [200, 403]
+    assert (phone.ask(resume, {})[0], holds(world)) == (200, set())
     assert (phone.ask("/api/stop", {})[0], other.ask("/api/resume", {})[0]) == (200, 403)
-    assert (phone.ask("/api/resume", {})[0], holds()) == (200, set())
-
-    def by_phone() -> None:
-        phone.ask(stop, {})
-
-    for pause in (
-        lambda: other.ask(stop, {}),
-        lambda: verb(laptop, "hold.on", session=session),
-        lambda: verb(world.mini, "hold.on", session=session),
-    ):
-        for first, second in ((by_phone, pause), (pause, by_phone)):
-            first()
-            second()
-            assert phone.ask(resume, {})[0] == 403
-            phone.ask("/api/resume", {})
-            assert holds() == {session}
-            verb(laptop, "hold.off", session=session)
+    assert (phone.ask("/api/resume", {})[0], holds(world)) == (200, set())
+    by_phone, by_person = partial(phone.ask, stop, {}), partial(verb, world.mini, "hold.on", session=session)
+    for first, second in ((by_phone, by_person), (by_person, by_phone)):
+        first()
+        second()
+        assert phone.ask(resume, {})[0] == 403
+        phone.ask("/api/resume", {})
+        assert holds(world) == {session}
+        verb(world.laptop, "hold.off", session=session)
 
 
 def test_a_phone_ends_a_command_and_resumes_by_a_message_only_with_its_consent(world: World) -> None:

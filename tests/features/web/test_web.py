@@ -16,10 +16,13 @@ import pytest
 from openapi_schema_validator import validate as validate_reply
 
 from tests.browser.fleet import Agent, shop, start_machines, wait_task
+from tests.fakes.checkouts import write
 from tests.fakes.http_client import Client
 from tests.features.fleet import open_network
+from tests.features.web.test_wrapped_routes import ROUTES
 from tests.process.nodes import NEAR_S, Network, Node, git, repository, until
 from tests.process.prompts import Session, reply, verb
+from tests.process.terminals import needs_tmux, new, power_off, row_of
 from tests.reference.replies import check_replies
 
 needs_curl = pytest.mark.skipif(not shutil.which("curl"), reason="needs curl")
@@ -281,3 +284,54 @@ def test_a_code_works_once_and_only_hashes_are_kept(world: World):
         verb(world.laptop, "api.revoke", token=page.get("/api/me")["id"])
         assert list(events)[-1] == ("end", {"reason": "revoked"})
     assert page.request("GET", "/api/status").status == 401
+
+
+def test_a_yes_to_one_question_about_a_task_answers_no_other(world: World):
+    folder = repository(world.laptop, "asking")
+    write(folder, {".hivemesh/setup": "#!/bin/sh\ntrue\n", ".env": "PLAIN=hidden\n"})
+    task = {"node": "mini", "argv": ["true"], "folder": str(folder)}
+    assert world.page.request("POST", "/api/tasks", task | {"agreed": ["all"]}).status == 400
+    for agreed in ([], ["needs_yes"], ["setup"]):
+        assert world.page.request("POST", "/api/tasks", task | {"agreed": agreed}).refusal == (403, "untracked")
+    wait_task(world.laptop, world.page.post("/api/tasks", **task, agreed=["untracked", "setup"])["task"])
+
+
+def refused_routes(world: World, task: str) -> set[str]:
+    """Check the replies of the wrapped routes of a task against the document; returns the operations that refused."""
+    document, refused = world.page.get("/api/openapi.json"), set()
+    for operation, (method, path) in ROUTES.items():
+        if "{task}" in path:
+            answer = world.page.request(method.upper(), path.format(task=task), {} if method == "post" else None)
+            responses = document["paths"][path][method]["responses"]
+            declared = responses.get(str(answer.status), document["components"]["responses"]["Error"])
+            validate_reply(
+                answer.json, declared["content"]["application/json"]["schema"] | {"components": document["components"]}
+            )
+            if answer.status != 200:
+                refused.add(operation)
+    return refused
+
+
+def test_the_wrapped_routes_of_a_run_reply_as_declared(world: World):
+    words = ("run", "mini", "--detach", "--", "sh", "-c", "echo made | tee made.txt")
+    task = world.laptop.ask(*words, cwd=repository(world.laptop, "of-run"))["task"]
+    wait_task(world.laptop, task)
+    assert refused_routes(world, task) == set()
+
+
+@needs_tmux
+@pytest.mark.parametrize(("machine", "refused"), [("laptop", {"logs", "diff", "apply"}), ("mini", {"logs"})])
+def test_the_wrapped_routes_of_a_terminal_reply_as_declared(world: World, machine: str, refused: set[str]):
+    """A terminal has no log, and one in the person's own folder has no changes of its own."""
+    laptop = world.laptop
+    verb(world.mini, "config.set", key="terminals.allow", value="mine")
+    try:
+        terminal = new(
+            laptop, *[machine] * (machine == "mini"), "--agent", "shell", cwd=repository(laptop, f"on-{machine}")
+        )
+        until("it is listed", lambda: row_of(laptop, terminal, without_git=True))
+        for tree in world.mini.home.glob(f"tasks/{terminal[:16]}*/tree"):
+            write(tree, {"typed.txt": "typed\n"})
+        assert refused_routes(world, terminal) == refused
+    finally:
+        power_off(getattr(world, machine))

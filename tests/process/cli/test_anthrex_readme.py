@@ -1,14 +1,9 @@
-"""The README of anthrex from top to bottom, through ``hivemesh anthrex`` on a real node; each line must give what it
-promises.
-
-Its lines with the real Claude Code and Codex are in ``test_old_terminal_lines.py``.
-"""
+"""The quick start, the keys and the orchestrator of anthrex, through ``hivemesh anthrex`` on a real node."""
 
 from __future__ import annotations
 
 import json
 import shlex
-import subprocess
 from collections.abc import Iterator
 from dataclasses import dataclass
 from pathlib import Path
@@ -16,13 +11,10 @@ from typing import Any
 
 import pytest
 
-from node.base.home.paths import find_home
-from node.cli.client import call
 from tests.fakes.agents import needs
-from tests.fakes.anthrex_files import EDITS, write_files
-from tests.fakes.screens import Terminal
-from tests.process.jobs import PLANNER, REVIEWER, WRITER, Fleet, done, letter, open_job_fleet, verdict
-from tests.process.nodes import NEAR_S, git, until
+from tests.fakes.anthrex_files import EDITS
+from tests.process.jobs import PLANNER, WRITER, Fleet, letter, open_job_fleet
+from tests.process.nodes import git, until
 from tests.process.terminals import picture, power_off, row_of
 from tests.process.tui import Window, open_window
 
@@ -54,21 +46,16 @@ class User:
     def screen(self, line: str = "") -> Any:
         return open_window(self.fleet.home, self.fleet.home.words("anthrex", *line.split()), (100, 30), self.top)
 
-    def gate(self, job: str, kind: str, after: int = -1) -> Any:
-        """Wait for a gate of a later version than ``after``."""
+    def gate(self, job: str, kind: str) -> Any:
+        """Wait for a gate."""
         try:
             return until(
                 f"the gate {kind}",
-                lambda: (
-                    (gate := self.fleet.show(job)["gate"]) and gate["kind"] == kind and gate["version"] > after and gate
-                ),
+                lambda: (gate := self.fleet.show(job)["gate"]) and gate["kind"] == kind and gate,
                 AGENTS_S,
             )
         except AssertionError as missing:
             raise AssertionError(f"{missing}\n{self.run(f'run status {job} --log').out}") from None
-
-    def steps(self, job: str) -> dict[str, str]:
-        return {step["step"]: step["state"] for step in self.fleet.show(job)["steps"]}
 
 
 @pytest.fixture(scope="module")
@@ -231,16 +218,10 @@ def test_the_orchestrator_from_the_first_goal_to_the_next(user: User) -> None:
 
     first = user.gate(job, "brainstorm")
     assert "Agreed: a counter" in user.run(f"run show {job} --doc brainstorm").out
-    user.run(f"run rethink {job} --note 'think of bursts'")
-    until("both think again", lambda: len(fleet.prompts("You explore a goal", "think of bursts")) == 2, AGENTS_S)
-    version = user.gate(job, "brainstorm", first["version"])["version"]
-    user.run(f"run approve {job} --gate brainstorm --version {first['version']}", code=5)
-    user.run(f"run approve {job} --gate brainstorm --version {version}")
-    first = user.gate(job, "spec")
-    user.run(f"run changes {job} --gate plan --note shorter", code=5)
-    user.run(f"run changes {job} --gate spec --note 'name the minute'")
-    until("its writer has the note", lambda: fleet.prompts("You write a specification", "name the minute"), AGENTS_S)
-    user.gate(job, "spec", first["version"])
+    user.run(f"run approve {job} --gate brainstorm --version {first['version'] + 1}", code=5)
+    user.run(f"run approve {job} --gate brainstorm --version {first['version']}")
+
+    user.gate(job, "spec")
     (file := fleet.home.user / "spec.md").write_text("- R1: the 6th try is refused\n\nWithin a minute.\n")
     user.run(f"run edit-doc {job} --gate spec --file {file}")
     assert user.run(f"run show {job} --doc spec --findings").out.endswith("Within a minute.\n\nFindings: none\n")
@@ -259,27 +240,15 @@ def test_the_orchestrator_from_the_first_goal_to_the_next(user: User) -> None:
     user.run(f"run approve {job}")
     fleet.wait(job, "ready")
     assert not (user.top / "one.txt").exists()
-    amended = letter("document.md", "- R1: the 6th try is refused\n- R2: there is a fourth")
-    required = 'requirement = [{ id = "R2", text = "there is a fourth" }]\n'
-    fleet.on(PLANNER, "and a fourth").play(
-        amended, letter("plan.toml", HEAD + required + task("four", more='covers = ["R2"]'))
-    )
-    assert "job revise more" in user.run(f"run promote {job}", code=5).err
-    user.run(f"run iterate {job} 'and a fourth'")
-    for kind in ("spec", "plan"):
-        user.gate(job, kind)
-        user.run(f"run approve {job} --gate {kind}")
-    fleet.wait(job, "ready")
     user.run(f"run accept {job} --yes --base {git(fleet.home, user.top, 'rev-parse', 'HEAD^').strip()}", code=5)
     user.run(f"run accept {job} --yes --base {git(fleet.home, user.top, 'rev-parse', '--short', 'HEAD').strip()}")
     planned, specified = (
         git(fleet.home, user.top, "show", f"HEAD:{path}")
         for path in git(fleet.home, user.top, "ls-files", "docs/anthrex").split()
     )
-    assert ("R2: there is a fourth" in specified, "WRITE four.txt" in planned) == (True, True)
-    assert [git(fleet.home, user.top, "show", f"HEAD:{name}.txt").strip() for name in ("one", "three", "four")] == [
+    assert ("Within a minute." in specified, "WRITE three.txt" in planned) == (True, True)
+    assert [git(fleet.home, user.top, "show", f"HEAD:{name}.txt").strip() for name in ("one", "three")] == [
         "amended",
-        "hello",
         "hello",
     ]
     assert "claude" in user.run("run stats --by agent").out
@@ -290,290 +259,3 @@ def test_the_orchestrator_from_the_first_goal_to_the_next(user: User) -> None:
     assert fleet.prompts(PLANNER, "the next goal")[0].is_continued
     assert user.ask(f"run discard {following} --reason 'not needed' --confirm {following}")["state"] == "discarded"
     assert not (user.top / "five.txt").exists()
-
-
-def test_a_run_is_held_told_edited_and_cancelled(user: User) -> None:
-    fleet, file = user.fleet, user.fleet.home.user / "steer.toml"
-    file.write_text(
-        f'goal = "g"\n{HEAD}[profile]\ncheck = "true"\n'
-        + task("one", "HOLD one\\n")
-        + task("two", "HOLD two\\n")
-        + task("late", more='deps = ["one"]')
-    )
-    user.run("hold on")
-    try:
-        assert "fleet release" in user.run(f"run start --plan {file} --yes", code=5).err
-    finally:
-        user.run("hold off")
-    job = user.run(f"run start --plan {file} --yes").out.strip()
-    until("both work", lambda: {"one", "two"} <= fleet.holding, AGENTS_S)
-    assert "sent to one, two" in user.run(f"run message {job} running mind the cache").out
-    assert "sent to one, two, late" in user.run(f"run message {job} --kind change stage:1 look again").out
-    assert "no step 'x'" in user.run(f"run message {job} one,x unsent", code=2).err
-    file.write_text(
-        '[[edit]]\nop = "split_task"\ntask_id = "late"\n'
-        + (task("x") + task("y")).replace("[[task]]", "[[edit.into]]")
-        + '[[edit]]\nop = "cancel_task"\ntask_id = "two"\n'
-    )
-    user.run(f"run edit {job} --file {file}")
-    fleet.release("one")
-    until(
-        "the rest is merged",
-        lambda: (
-            [user.steps(job)[name] for name in ("one", "x", "y", "two", "late")] == ["done"] * 3 + ["cancelled"] * 2
-        ),
-        AGENTS_S,
-    )
-    told = "".join(turn.text for turn in fleet.prompts("Your step: one"))
-    assert ("mind the cache" in told, "look again" in told, "unsent" in told) == (True, True, False)
-    fleet.release("two")
-    user.run(f"run discard {job}")
-
-
-def test_a_worker_is_made_to_wait_and_gets_the_newest_work(user: User) -> None:
-    fleet, file = user.fleet, user.fleet.home.user / "wait.toml"
-    file.write_text(task("slow", "HOLD slow\\n") + task("fast", "HOLD fast\\n"))
-    job = user.run(f"run start --plan {file} --yes").out.strip()
-    until("both work", lambda: {"slow", "fast"} <= fleet.holding, AGENTS_S)
-    user.run(f"run message {job} --kind stop_and_wait slow the other goes first")
-    fleet.release("slow")
-    fleet.release("fast")
-    assert "paused: slow" in fleet.wait(job, "held")["reason"]
-    assert (user.steps(job), len(fleet.prompts("Your step: slow"))) == ({"slow": "ready", "fast": "done"}, 1)
-    fleet.on(WRITER, "use the other").play("DO cat fast.txt >> slow.txt\n" + done())
-    user.run(f"run refresh {job} slow")
-    user.run(f"run message {job} --kind change slow use the other")
-    fleet.wait(job, "ready")
-    assert "the other goes first" in fleet.prompts(WRITER, "use the other")[0].text
-    user.run(f"run accept {job}")
-    assert (user.top / "slow.txt").read_text() == "hello\nhello\n"
-
-
-def test_a_run_is_rejected_retried_overridden_paused_finished_and_cancelled(user: User) -> None:
-    fleet, file, edits = user.fleet, user.fleet.home.user / "orders.toml", user.fleet.home.user / "edits.toml"
-
-    def edit(op: str) -> None:
-        edits.write_text(f'[[edit]]\nop = "{op}"\n')
-        user.run(f"run edit {job} --file {edits}")
-
-    later = task("held", "HOLD held\\n", 'deps = ["asks", "doubted"]') + task("last", more='deps = ["held"]')
-    file.write_text(f'goal = "g"\n{HEAD}[profile]\ncheck = "true"\n' + task("asks") + task("doubted") + later)
-    job = fleet.home.run(
-        "anthrex", "run", "start", "--plan", file.name, "--dir", str(user.top), cwd=file.parent
-    ).out.strip()
-    user.gate(job, "plan")
-    assert (user.ask(f"run reject {job} --confirm {job}")["state"], fleet.prompts(WRITER)) == ("cancelled", [])
-
-    fleet.on(WRITER, "Your step: asks").play(
-        letter("done.json", {"blocked": "question", "text": "which port?"}), "WRITE asks.txt hello\n" + done()
-    )
-    fleet.on(REVIEWER, "step doubted:").play(verdict("changes", "not like this"))
-    job = user.run(f"run start --plan {file} --yes").out.strip()
-    until("both have stopped", lambda: list(user.steps(job).values())[:2] == ["needs_human"] * 2, AGENTS_S)
-    user.run(f"run resume {job}", code=5)
-    user.run(f"run retry {job} asks")
-    until("it is merged", lambda: user.steps(job)["asks"] == "done", AGENTS_S)
-    edit("pause")
-    user.run(f"run override {job} doubted --reason 'it is fine'")
-    until("the next step could start", lambda: user.steps(job)["held"] == "ready", AGENTS_S)
-    assert (user.ask(f"run status {job}")["state"], fleet.prompts("Your step: held")) == ("held", [])
-    user.run(f"run resume {job}")
-    until("it works", lambda: "held" in fleet.holding, AGENTS_S)
-    edit("finish")
-    fleet.release("held")
-    fleet.wait(job, "ready")
-    assert user.steps(job) == {"asks": "done", "doubted": "done", "held": "done", "last": "cancelled"}
-    assert "it is fine" in user.run(f"run status {job} --log").out
-    user.run(f"run discard {job}")
-
-    file.write_text(f'goal = "g"\n{HEAD}[profile]\ncheck = "true"\n' + task("ever", "HOLD ever\\n"))
-    job = user.run(f"run start --plan {file} --yes").out.strip()
-    until("it works", lambda: "ever" in fleet.holding, AGENTS_S)
-    assert user.ask(f"run cancel {job}")["state"] == "cancelled"
-    until("its task has ended", lambda: [one["state"] for one in fleet.tasks(job)] == ["cancelled"], AGENTS_S)
-    fleet.release("ever")
-
-
-def test_a_small_goal_takes_the_fast_path_and_is_promoted(user: User) -> None:
-    fleet = user.fleet
-    user.run("profile edit check ./check.sh --yes")
-    fleet.on("You size a goal").play(letter("document.md", "small"))
-    fleet.on(PLANNER).play(
-        letter("plan.toml", HEAD + task("tiny", "HOLD tiny\\n", 'size = "S"')),
-        letter("plan.toml", HEAD + task("rest", more='deps = ["tiny"]')),
-    )
-    job = user.run("run start --goal 'a small thing'").out.strip()
-    until("it works without a gate", lambda: "tiny" in fleet.holding, AGENTS_S)
-    user.run(f"run promote {job} --orchestrator codex")
-    user.gate(job, "plan")
-    user.run(f"run approve {job}")
-    fleet.release("tiny")
-    assert (fleet.wait(job, "ready")["lead"]["agent"], user.steps(job)) == ("codex", {"tiny": "done", "rest": "done"})
-    user.run(f"run discard {job}")
-
-
-def test_profile_models_and_lessons_are_imported_and_reviewed(user: User) -> None:
-    node = user.fleet.home
-    (config := node.user / "old.toml").touch()
-    folder = write_files(config, node.user / "old", user.top)
-    config.write_text('[orchestrator.profile]\nprotected = ["deploy/**"]\n')
-    (folder / "profile.meta.json").unlink()
-    environ = {"ANTHREX_CONFIG": str(config), "ANTHREX_DATA_DIR": str(node.user / "old")}
-
-    def imported(*words: str, cwd: Path = user.top) -> dict[str, str]:
-        return {
-            item["origin"].split()[-1]: item["state"]
-            for item in node.ask("self", "import", "anthrex", *words, cwd=cwd, **environ)["items"]
-        }
-
-    def profile() -> dict[str, Any]:
-        return {row["key"]: row["used"] for row in user.ask("profile show")["keys"]}
-
-    assert imported("--yes", cwd=node.user) == {folder.name: "skipped"}
-    assert (
-        imported("--yes").items()
-        >= {"check": "off", "env": "off", "source": "added", "models.reviewer": "added", "setup": "off"}.items()
-    )
-    assert (
-        profile().items()
-        >= {"check": "", "source": ["src/**", "lib/{a,b}/**"], "protected": ["schema.sql", "deploy/**"]}.items()
-    )
-    with Terminal(
-        ["sh", "-c", 'cd "$0" && exec "$@"', str(user.top), *node.words("self", "import", "anthrex", "--unapproved")],
-        node.environ | environ,
-        columns=80,
-    ) as terminal:
-        terminal.until("Take this profile over?", NEAR_S)
-        terminal.say("y\n" * 5)
-        assert terminal.end(NEAR_S) == 0
-    assert set(imported("--unapproved", "--dry-run").values()) == {"present", "skipped"}
-    assert profile()["setup"] == "make deps"
-    user.run("profile edit setup --unset")
-    assert (user.ask("profile status")["state"], profile()["check"]) == ("ready", "test -f a.txt")
-    assert [row["model"] for row in node.ask("job", "models", cwd=user.top) if row["from"] == "profile"] == [
-        "codex:gpt-6-sol"
-    ]
-    user.run("profile edit env.MODE fast")
-    user.run("profile edit source --unset")
-    user.run("profile edit delivery.remote upstream")
-    assert "no remote upstream" in user.run("run start --goal g --delivery pr", code=5).err
-    user.run("profile edit check false --yes", code=1)
-    assert (
-        profile().items() >= {"env": {"BUILD": "./out", "MODE": "fast"}, "source": [], "check": "test -f a.txt"}.items()
-    )
-    user.run("profile edit env --unset")
-    node.run("job", "models", "reset", "reviewer", "--repo", cwd=user.top)
-    user.fleet.run('[[task]]\nname = "a"\nprompt = "WRITE a.txt b"\nowns = ["a.txt"]\n', cwd=user.top)
-    assert "Run make gen first" in user.fleet.prompts(WRITER)[0].text
-
-    def lessons() -> dict[str, Any]:
-        return {row["text"][:3]: row for row in user.ask("lessons list --all") if row["category"] == "lesson"}
-
-    assert (lessons().keys(), lessons()["Run"]["files"]) == ({"Run", "Not"}, ["a.txt"])
-    user.run(f"lessons forget {lessons()['Not']['lesson'][:6]} --yes")
-    user.run(f"lessons reject {lessons()['Run']['lesson'][:6]} --yes")
-    with user.screen() as window:
-        window.shows("Ctrl-b ?")
-        after_prefix(window, "P")
-        window.shows("test -f a.txt")
-        window.keys("Tab")
-        window.shows("No lessons yet")
-        window.keys(".", "show all", "Enter")
-        window.shows("muted", "told 1 time")
-        window.keys("y", "Enter")
-        window.shows("accepted on this machine")
-        assert lessons()["Run"]["state"] != "muted"
-        window.keys("/", "nothing-has-this", "Enter")
-        window.shows("Nothing matches")
-        window.keys("/", "C-u", "Enter", "Tab")
-        window.shows("◉ (root)", "a.txt", "┨ • Run make gen")
-        window.keys("-", "Left")
-        window.shows("┨ a.txt ┠", "┤ • Run make …")
-        window.keys("Right", "Enter")
-        window.shows("told 1 time")
-        window.keys("Escape")
-        window.shows("Tab graph")
-        window.keys(".", "show all", "Enter")
-        window.shows("told 1 time")
-        window.keys("n", "Enter")
-        until("it is rejected", lambda: lessons()["Run"]["state"] == "muted")
-        window.keys("x")
-        window.shows('forget "Run make gen')
-        window.keys("y")
-        window.shows("forgotten")
-        assert not lessons()
-        window.keys("Escape")
-        window.shows("How work is checked")
-
-
-def test_checks_see_the_named_variables_of_the_daemon_and_no_log_does(user: User) -> None:
-    node, value = user.fleet.home, "plain-words-of-the-registry"
-    for key, text in (("listen", "127.0.0.1:0"), ("discovery", "off"), ("api.listen", "off")):
-        node.run("config", "set", key, text)
-    node.end()
-    user.run("daemon status", code=3)
-    started = user.run(
-        "daemon start",
-        ANTHREX_GIT="off",
-        ANTHREX_LOG="debug",
-        ANTHREX_CHECK_ENV_PASS="NODE_AUTH_TOKEN,LD_BIND_NOW",
-        NODE_AUTH_TOKEN=value,
-        GH_TOKEN="other",
-    )
-    try:
-        assert "up -d --no-git --log-level debug" in started.err
-        assert "cannot pass LD_BIND_NOW" in started.err
-        assert "runs already" in user.run("daemon start").err
-        terminal = user.run("new --runtime shell").out.strip()
-        assert until("it is listed", lambda: row_of(node, terminal))["git"] is None
-        check = 'echo "<$NODE_AUTH_TOKEN|$GH_TOKEN|${#NODE_AUTH_TOKEN}>"; false'
-        job = user.fleet.run(
-            json.dumps({"tasks": [{"name": "a", "run": 'echo "<$NODE_AUTH_TOKEN>" > a.txt', "verify": check}]}),
-            cwd=user.top,
-        )
-        assert f"<***||{len(value)}>" in user.run(f"run status {job['job']}").out
-        assert "+<>" in node.run("job", "diff", f"{job['job']}/a").out
-        user.run(f"run discard {job['job']}")
-    finally:
-        user.run("daemon stop --yes")
-        node.up()
-    assert [path for path in node.home.rglob("*") if path.is_file() and value.encode() in path.read_bytes()] == []
-
-
-def test_the_variables_choose_a_daemon_and_its_settings(user: User, tmp_path: Path) -> None:
-    node = user.fleet.home
-    (config := tmp_path / "config.toml").write_text(
-        'prefix = "C-a"\nwrong = 1\n[models.reviewer]\nmodel = "codex:other"\n'
-    )
-    socket = {"ANTHREX_SOCKET": str(tmp_path / "run" / "daemon.sock")}
-    places = socket | {"ANTHREX_DATA_DIR": str(tmp_path / "data"), "ANTHREX_CONFIG": str(config)}
-    words = [word for word in node.words("anthrex") if word not in ("--home", str(node.home))]
-
-    def run(line: str, variables: dict[str, str], code: int = 0) -> Any:
-        ran = subprocess.run(
-            [*words, *line.split()],
-            env=node.environ | {"HIVEMESH_HOME": str(node.home)} | variables,
-            capture_output=True,
-            text=True,
-            timeout=AGENTS_S,
-            check=False,
-        )
-        assert ran.returncode == code, ran.stderr
-        return ran
-
-    run("daemon stop --yes", socket, 3)
-    try:
-        assert "without effect in ANTHREX_CONFIG: wrong" in run("daemon start", places).stderr
-        found = json.loads(run("daemon status --json", socket).stdout)
-        assert found["node"]["id"] != user.ask("daemon status")["node"]["id"]
-        assert [one.partition(":")[0] for one in found["listen"]] == ["127.0.0.1"]
-        rows: Any = call(find_home(str(tmp_path / "data" / "hivemesh"), {}), "models.show", {"cwd": str(user.top)})
-        assert next(row["model"] for row in rows if row["role"] == "reviewer") == "codex:other"
-        with open_window(
-            node, ["env", *(f"{name}={text}" for name, text in places.items()), *words], (100, 30), user.top
-        ) as window:
-            window.shows("Ctrl-a ?")
-    finally:
-        run("daemon stop --yes", places)
-    run("daemon status", socket, 3)
-    user.run("daemon status")

@@ -25,7 +25,6 @@ import pytest
 
 from node.base.home.lock import lock_holder
 from node.cli.commands.doctor import drill
-from tests.fakes.agents import needs, open_agents
 from tests.fakes.chat_server import completion, open_chat_server, response
 from tests.fakes.commands import call_here
 from tests.fakes.old_lines import README_RULES
@@ -34,8 +33,7 @@ from tests.fakes.ports import free_port
 from tests.fakes.screens import Terminal
 from tests.process.coordination import AgentProcess, Session, home_of, operate
 from tests.process.jobs import PLANNER, WRITER, Fleet, letter, open_job_fleet, with_agents
-from tests.process.nodes import NEAR_S, Node, Ran, repository, until
-from tests.process.terminals import open_terminal_network, wait_for
+from tests.process.nodes import NEAR_S, Node, Ran, until
 
 SETTINGS = 'discovery = false\napi.listen = "off"\nhive.distil = "off"\n'
 FILES = {
@@ -44,8 +42,12 @@ FILES = {
     "tasks.toml": CLAUDECTL_TOML,
     "tasks.json": CLAUDECTL_JSON,
 }
-ELSEWHERE = {"claudectl demo": "tests/process/cli/test_demo.py", "claudectl relay discover": "tests/lan/test_nodes.py"}
-"""Lines that need nodes or a LAN of their own, with the test that runs them."""
+ELSEWHERE = {
+    "claudectl demo": "tests/process/cli/test_demo.py",
+    "claudectl relay discover": "tests/lan/test_nodes.py",
+    'claudectl --new --cwd ./backend --prompt "Add auth"': "tests/process/cli/test_old_terminal_lines.py",
+}
+"""Lines that need nodes, a LAN or a real agent of their own, with the test that runs them."""
 
 
 @dataclass
@@ -483,7 +485,9 @@ def test_every_line_of_the_readme_is_typed_here_or_in_a_named_test():
     assert [
         line for line in (root / "tests/fakes/claudectl_lines.txt").read_text().splitlines() if line not in typed
     ] == [*ELSEWHERE]
-    assert all(json.dumps(line.split())[1:-1] in (root / file).read_text() for line, file in ELSEWHERE.items())
+    for line, file in ELSEWHERE.items():
+        text = (root / file).read_text()
+        assert json.dumps(line.split())[1:-1] in text or f"run({line!r})" in text, line
 
 
 def test_a_reader_of_claudectl_s_readme_gets_what_it_promises(tmp_path: Path, tmp_path_factory: pytest.TempPathFactory):
@@ -515,64 +519,3 @@ def test_the_drill_needs_no_node_and_leaves_none(tmp_path: Path, monkeypatch: py
     monkeypatch.setattr(drill, "SCENARIOS", dict([next(iter(drill.SCENARIOS.items()))]))
     ran = call_here(home, *line.split())
     assert (ran.code, "1 of 1 scenarios passed" in ran.out + ran.err, home.exists()) == (0, True, False), ran
-
-
-@needs("tmux", "claude")
-def test_the_auto_pilot_of_the_readme_answers_for_claude_code_itself(tmp_path: Path):
-    with open_terminal_network(tmp_path) as network, open_chat_server() as model, ExitStack() as stack:
-        node = network.node("laptop")
-        node.home.mkdir(mode=0o700)
-        (node.home / "config.toml").write_text(f'listen = "127.0.0.1:0"\n{SETTINGS}')
-        (backend := (shop := repository(node)) / "backend").mkdir()
-        agents = stack.enter_context(open_agents(node))
-        for folder in (shop, backend):  # Before one runs, since it writes the same file.
-            agents._trust_folder("claude", folder)
-        node.environ |= agents.environ | {"HIVEMESH_MODEL_PORTS": str(model.server_port)}
-        stack.callback(node.run, "down", code=None)
-        node.run("claudectl", "init", "--yes", "--agent", "claude")
-        for line, answers in (
-            ("claudectl --brain", {"Type its number": "1"}),
-            ("claudectl --brain --auto-run", {"Run it now?": "", "Agree?": "y"}),
-        ):
-            with on_terminal(node, shop, *line.split()) as terminal:
-                for question, answer in answers.items():
-                    terminal.until(question, 120)
-                    terminal.say(f"{answer}\n")
-                leave(terminal, "fleet")
-        (starter,) = node.ask("inbox")
-        node.run("allow", starter["id"], "--yes")
-        assert {row["kind"] for row in node.ask("rule", "list", "--accepted")} == {"starter", "model"}
-        opened = node.run(*shlex.split('claudectl --new --cwd ./backend --prompt "Add auth"'), cwd=shop).out.strip()
-        wait_for(node, opened, "Add auth")
-        until("its model is asked", lambda: agents.models.heard("Add auth"), 120)
-        claude = agents.terminal("claude", shop)
-        claude.prompt("DO touch made", "SAY first")
-        claude.wait_said("first")
-        claude.prompt("DO git push --force origin main")
-        claude.answer("Escape")
-        decisions = until(
-            "both are recorded", lambda: len(found := node.ask("claudectl", "--brain-export", "json")) > 1 and found
-        )
-        assert ((shop / "made").exists(), [(one["verdict"], one["source"]) for one in decisions[:2]]) == (
-            True,
-            [("allow", "model"), ("ask", "danger")],
-        )
-        for command, said in (
-            ("/brain-stats", "IMPACT"),
-            ("/auto-insights", "No insights"),
-            ("/hivemesh:brain off", "off waits in the inbox"),
-        ):
-            claude.prompt(f"{command} ")
-            claude.until(command, lambda said=said: agents.models.heard(said))
-        with on_terminal(node, shop, "claudectl", "--brain-review") as terminal:
-            terminal.until("[c] correct to deny", 120)
-            terminal.say("c")
-            terminal.until("corrected: the right answer is deny", 120)
-        assert "touch made" in node.run("claudectl", "--brain-stats", "incidents").out
-        for level, kinds, edit in (("aggressive", {"starter"}, "allow"), ("conservative", set(), "none")):
-            node.run("claudectl", "--brain-lite", level)
-            assert {row["kind"] for row in node.ask("rule", "list", "--accepted")} == kinds
-            assert [
-                node.ask("rule", "test", *call, cwd=shop)["verdict"]
-                for call in (("Write", "a.py"), ("Bash", "git push -f"))
-            ] == [edit, "deny"]

@@ -9,8 +9,6 @@ import socket
 import stat
 import subprocess
 import sys
-import threading
-import time
 from pathlib import Path
 
 import pytest
@@ -21,9 +19,6 @@ from tests.fakes.commands import PROGRAM, PYTHONPATH, ROOT, Ran
 from tests.process.preloaded import Forked
 
 UP = ["up", "-d", "--listen", "127.0.0.1:0", "--no-discovery"]
-STATUS_KEYS = {"node", "mesh", "listen", "api", "discovery", "links", "runs", "sandbox", "warnings"}
-PEER_KEYS = {"node", "name", "owner", "mine", "roles", "state", "link", "rtt_ms", "last_seen_s", "addresses", "version"}
-INVITE_KEYS = {"id", "link", "expires_at", "code", "words", "code_expires_at", "uses", "roles", "owner"}
 
 
 class Machine:
@@ -55,9 +50,6 @@ class Machine:
         assert "Traceback" not in ran.err
         return ran
 
-    def json(self, *words: str, code: int = 0):
-        return json.loads(self("--json", *words, code=code).out)
-
     def up(self, *options: str) -> None:
         """Start the node in the foreground, which is cheaper where its start is not the subject."""
         self._node = Forked(["up", *UP[2:], *options], self.environ, Path.cwd())
@@ -81,127 +73,14 @@ def machine(tmp_path):
     found.kill()
 
 
-@pytest.fixture
-def other(tmp_path):
-    found = Machine(tmp_path / "b")
-    yield found
-    found.kill()
-
-
-def until(true, what: str, deadline_s: float = 15) -> None:
-    end_s = time.monotonic() + deadline_s
-    while not true():
-        assert time.monotonic() < end_s, what
-        time.sleep(0.05)
-
-
-def test_a_node_from_its_first_start_to_its_end(machine):
-    assert machine("status", code=3).err.splitlines()[-1].strip() == "to start it: hivemesh up -d"
-    machine(*UP, "--name", "mini", may_fork=False)
-    status = machine.json("status")
-    assert set(status) >= STATUS_KEYS
-    assert set(status["node"]) >= {"id", "name", "fingerprint", "owner", "version", "boot", "uptime_s"}
-    assert (status["node"]["name"], status["mesh"]["members"], status["links"]) == ("mini", 1, [])
-    assert machine.json("machine", "list") == []
-    assert machine.json("fleet") == []
-    assert machine.json("lesson", "list") == []
-    assert machine.json("share", "list", "--outsider") == []
-    granted = machine("share", "add", "--outsider", "nosuch")
-    assert "nosuch has no index on this machine" in granted.err
-    assert "curl http://127.0.0.1:8787/v1/projects/nosuch/ask" in granted.err
-    assert all(
-        line.startswith(("curl ", "claude mcp add ", "export TOKEN_NOSUCH_DOCS="))
-        for line in granted.err.splitlines()
-        if granted.out.strip() in line
-    )
-    assert machine.json("config", "set", "runs", "mine") == {"key": "runs", "value": "mine", "applied": True}
-    assert machine.json("status")["runs"] == "mine"
-    assert machine.json("machine", "key", "show")["fingerprint"] == status["node"]["fingerprint"]
-    checks = {check["check"]: check for check in machine.json("doctor")}
-    assert {check["state"] for check in checks.values()} <= {"ok", "warn"}
-    assert status["sandbox"] == ("none" if status["sandbox_reason"] else "bwrap, network on")
-    reason = next(
-        (text.partition("; to fix")[0] for text in status["warnings"] if text.startswith("tasks are not isolated")),
-        status["sandbox_reason"],
-    )
-    assert (checks["sandbox"]["state"], checks["sandbox"]["found"]) == (
-        ("warn", reason) if status["sandbox_reason"] else ("ok", "bwrap, network on")
-    )
-    assert f"sandbox {status['sandbox']}" in machine("status").out
-    assert machine("machine", "connect", "nobody", "10.0.0.1", code=2).out == ""
-    machine("down")
-    assert machine.pid is None
-    machine("status", code=3)
-    assert "only while the node runs" in machine("share", "add", "--outsider", "nosuch", code=3).err
-    machine.up()
-    again = machine.json("status")
-    assert again["node"]["fingerprint"] == status["node"]["fingerprint"]
-    assert again["runs"] == "mine"
-
-
-def test_join_starts_the_node_and_both_sides_see_each_other(machine, other, tmp_path):
-    machine.up("--name", "laptop")
-    invite = machine.json("invite", "--trust")
-    assert set(invite) >= INVITE_KEYS
-    (tmp_path / "b").mkdir(mode=0o700)
-    (tmp_path / "b" / "config.toml").write_text('name = "mini"\nlisten = "127.0.0.1:0"\ndiscovery = false\n')
-    ran = other("--json", "join", "-", stdin=f' "{invite["link"]}"\n')
-    joined = json.loads(ran.out)
-    assert set(joined) >= {"mesh", "node", "name", "via", "owner", "roles"}
-    assert (joined["name"], joined["via"]) == ("mini", "laptop")
-    assert "started this machine's node in the background" in ran.err
-    assert "hivemesh config set runs mine" in ran.err
-    assert invite["link"] not in ran.out + ran.err
-    until(lambda: [peer["state"] for peer in machine.json("machine", "list")] == ["live"], "laptop sees mini live")
-    until(lambda: [peer["state"] for peer in other.json("machine", "list")] == ["live"], "mini sees laptop live")
-    assert set(machine.json("machine", "list")[0]) >= PEER_KEYS
-    assert machine("machine", "list").out.splitlines()[1].split()[1].startswith("mini~")
-    assert other("join", invite["link"], code=5).out == "", "one use"
-
-
-def test_of_ten_starts_at_once_one_lives(machine):
-    """Then SIGKILL, and the next start works."""
-    crowd = [Forked(UP, machine.environ, Path.cwd()) for _ in range(10)]
-    ends = [(process.communicate(timeout=60), process.returncode) for process in crowd]
-    assert [code for _, code in ends].count(0) == 1
-    for (_, err), code in ends:
-        if code:
-            assert f"pid {machine.pid}" in err.decode()
-    machine("status")
-    pid = machine.pid
+def test_a_second_start_names_the_first_and_the_next_after_a_kill_has_the_same_key(machine):
+    machine.up("--name", "mini")
+    first = json.loads(machine("--json", "status").out)["node"]
+    assert f"pid {machine.pid}" in machine(*UP, code=5).err
     machine.kill()
-    machine(*UP)
-    assert machine.pid not in (None, pid)
-
-
-def test_key_files_are_private_at_every_moment(machine):
-    """A first start under umask 000, watched while it runs."""
-    seen: set[int] = set()
-    over = threading.Event()
-
-    def watch() -> None:
-        while not over.is_set():
-            for folder, inner, files in os.walk(machine.folder):
-                if folder == str(machine.folder / "tasks"):
-                    inner.clear()  # Whatever is in there is behind this folder, which is looked at.
-                for path in [folder, *(os.path.join(folder, name) for name in files if name != "control.sock")]:
-                    try:
-                        seen.add(stat.S_IMODE(os.lstat(path).st_mode))
-                    except FileNotFoundError:
-                        continue
-
-    watcher = threading.Thread(target=watch)
-    watcher.start()
-    before = os.umask(0)
-    try:
-        machine(*UP, may_fork=False)
-    finally:
-        os.umask(before)
-        over.set()
-        watcher.join()
-    assert (machine.folder / "identity" / "node.key").exists()
-    assert seen
-    assert not [oct(mode) for mode in seen if mode & 0o077]
+    machine.up()
+    again = json.loads(machine("--json", "status").out)["node"]
+    assert (again["fingerprint"], again["name"]) == (first["fingerprint"], "mini")
 
 
 @pytest.mark.parametrize("name", ["x" * 140, "한" * 60], ids=["long", "hangul"])

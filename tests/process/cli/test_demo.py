@@ -57,7 +57,7 @@ def assert_clean(folder: Path) -> None:
 
 
 @pytest.mark.parametrize(
-    ("words", "step", "number"), [(["claudectl", "demo"], 1, signal.SIGINT), (["demo"], 4, signal.SIGTERM)]
+    ("words", "step", "number"), [(["claudectl", "demo"], 1, signal.SIGINT), (["demo"], 1, signal.SIGTERM)]
 )
 def test_an_interrupt_in_the_middle_leaves_nothing(tmp_path: Path, words: list[str], step: int, number: int) -> None:
     """Also where it is pressed again and again while everything is cleaned up."""

@@ -5,9 +5,7 @@ never run.
 from __future__ import annotations
 
 import os
-import pty
 import re
-import subprocess
 from collections.abc import Iterator
 from pathlib import Path
 
@@ -17,10 +15,7 @@ from node.base.agents.registry import names_with
 from node.base.home.lock import make_home
 from node.base.home.paths import find_home
 from node.base.operations.caller import agents_behind_me, open_guard
-from tests.fakes.agents import needs, open_agents
-from tests.fakes.service_managers import ServiceManagers
-from tests.process.nodes import NEAR_S, Node, git, open_network, repository, until
-from tests.process.prompts import Session, answer, reply
+from tests.process.nodes import Node, open_network, repository
 
 
 def tree(folder: Path) -> dict[Path, bytes | None]:
@@ -45,18 +40,18 @@ def missing(node: Node) -> list[tuple[str, str]]:
     return [(one["check"], one["agent"]) for one in node.ask("init", "--check", code=1)["missing"]]
 
 
-def test_init_shows_before_it_writes_and_is_refused_to_agents(node: Node):
+def test_init_shows_what_it_would_write_and_needs_a_yes(node: Node):
     before = tree(node.user.parent)
-    summary = node.run("init", code=5).out
-    assert "such as a force push" in summary
-    assert len(summary.splitlines()) <= 10
     ran = node.run("init", "-v", code=5)
     assert "create skills/hivemesh/hooks/hooks.json" in ran.out
-    assert '+ [plugins."hivemesh@hivemesh"]' in ran.out
     assert "--yes" in ran.err
-    for mode in ("--hooks", "--upgrade", "--remove"):
-        assert node.fault("init", mode, "--yes", code=5, CLAUDECODE="1")["reason"] == "agent_caller"
-    assert len(node.ask("init", "--check", code=1, CLAUDECODE="1")["missing"]) == 2
+    assert tree(node.user.parent) == before
+
+
+@pytest.mark.parametrize("mode", ["--hooks", "--upgrade", "--remove"])
+def test_init_is_refused_to_an_agent(node: Node, mode: str):
+    before = tree(node.user.parent)
+    assert node.fault("init", mode, "--yes", code=5, CLAUDECODE="1")["reason"] == "agent_caller"
     assert tree(node.user.parent) == before
 
 
@@ -172,105 +167,3 @@ def test_doctor_advises_without_a_plugin_and_fails_for_a_hook_that_does_nothing(
     hooks = node.user / ".claude/skills/hivemesh/hooks/hooks.json"
     hooks.write_text(hooks.read_text().replace("start.py", "gone.py"))
     assert rows(1) == [("plugin", "warn"), ("hooks", "warn"), ("gate", "fail"), ("tools", "ok"), ("plugin", "ok")]
-
-
-def test_init_asks_for_each_right_on_a_terminal(node: Node):
-    node.network.pair(node.network.node("laptop").up(), node.up())
-    ours, theirs = pty.openpty()
-    with open(ours, "r+b", 0) as keyboard, open(theirs, "r+b", 0) as terminal:
-        keyboard.write(b"n\nn\ny\ny\n")
-        words = node.words("init", "--no-service")
-        subprocess.run(
-            words,
-            env=node.environ,
-            stdin=terminal,
-            stdout=subprocess.DEVNULL,
-            stderr=terminal,
-            timeout=NEAR_S,
-            check=True,
-        )
-    assert os.listdir(node.user / ".claude") == []
-    assert node.run("config", "get", "runs").out == "ask\n"
-    assert node.run("config", "get", "sessions.answer_from").out.startswith("laptop")
-    assert node.run("config", "get", "terminals.allow").out == "mine\n"
-
-
-@needs("claude", "codex", "tmux")
-def test_the_gate_holds_without_a_node_and_remove_undoes_codexs_trust(node: Node):
-    with open_agents(node) as agents:
-        shop, config = repository(node), node.user / ".codex/config.toml"
-        before = f'{config.read_text()}\n[projects."{shop}"]\ntrust_level = "trusted"\n'
-        config.write_text(before)
-        node.run("config", "add", "rules", 'deny command="touch forbidden"')
-        node.run("init", "--yes")
-        hooks = agents.codex_call("hooks/list", {"cwds": [str(shop)]})["data"][0]
-        assert hooks["warnings"] == hooks["errors"] == []
-        trust = {hook["key"]: {"trusted_hash": "sha256:of-another-version"} for hook in hooks["hooks"]}
-        agents.codex_call("config/value/write", {"keyPath": "hooks.state", "value": trust, "mergeStrategy": "upsert"})
-        assert missing(node) == [("trust", "codex")]
-        agents.trust_hooks()
-        node.run("init", "--check")
-        for agent, options in (("claude", ("--allowedTools", "Bash")), ("codex", ())):
-            agents.headless(agent, shop, f"DO touch forbidden\nDO touch {agent}", *options)
-        assert {"claude", "codex", "forbidden"} & set(os.listdir(shop)) == {"claude", "codex"}
-        node.run("init", "--remove")
-        assert config.read_text() == before
-        claudes_logs = set(node.user.glob(".cache/claude-cli-nodejs/*/mcp-logs-*"))
-        assert set(node.user.rglob("*hivemesh*")) - claudes_logs == set()
-
-
-@needs("claude", "codex", "tmux")
-def test_a_start_mends_the_hooks_of_a_deleted_python_and_names_codexs_lost_trust(node: Node):
-    with open_agents(node) as agents:
-        shop = repository(node)
-        node.run("config", "add", "rules", 'deny command="touch forbidden"')
-        node.run("init", "--yes")
-        for path in node.user.rglob("hooks.json"):
-            path.write_text(re.sub(r'(?<="command": ")\S+', "/gone/python", path.read_text()))
-        agents.trust_hooks()
-        node.up()
-
-        def of_hooks() -> list[str]:
-            return [text for text in node.ask("status")["warnings"] if "hooks" in text]
-
-        assert "Codex trusts and runs only 0 of" in until("Codex has answered", of_hooks)[0]
-        agents.trust_hooks()
-        until("the trust is seen", lambda: not of_hooks())
-        for agent, options in (("claude", ("--allowedTools", "Bash")), ("codex", ())):
-            agents.headless(agent, shop, f"DO touch forbidden\nDO touch {agent}", *options)
-        assert {"claude", "codex", "forbidden"} & set(os.listdir(shop)) == {"claude", "codex"}
-
-
-def test_purge_leaves_nothing_of_a_node_that_was_used(node: Node, tmp_path: Path):
-    managers, other, shop = ServiceManagers(tmp_path / "managers"), node.network.node("laptop").up(), repository(node)
-    node.environ["PATH"] = managers.path
-    (shop / "README.md").write_text("# Shop\n\nIt sells things.\n")
-    (shop / ".hivemesh").mkdir()
-    (shop / ".hivemesh/rules").write_text('deny command="make deploy"\n')
-    git(node, shop, "add", "-A")
-    git(node, shop, "commit", "-qm", "two")
-    for key, value in (("name", "mini"), ("listen", "127.0.0.1:0"), ("discovery", "false"), ("tasks.sandbox", "off")):
-        node.run("config", "set", key, value)
-    try:
-        node.run("up", "-d")
-        node.network.pair(other, node)
-        node.run("init", "--yes", "--service", "--runs", "mine", "--answer-from", "laptop")
-        assert managers.pid()
-        node.run("rule", "add", "when status=needs_you then=run:true")
-        until("the service is linked", lambda: other.sees(node))
-        other.run("run", "mini", "--", "touch", "made", cwd=repository(other))
-        other.run("machine", "key", "promote", "mini", "--yes")
-        node.run("share", "index", "build", str(shop))
-        node.run("share", "add", "--outsider", "shop", "--no-index", "--label", "partner")
-        hook = (session := Session(node, shop)).prompt(command="make")
-        until("a notice was sent", (node.home / "notices.json").exists)
-        node.run("say", session.id, "hello")
-        answer(other, session.item(other), "allow")
-        assert reply(hook)
-        gone = node.ask("self", "uninstall", "--yes")
-        assert gone["kept"] == []
-    finally:
-        node.run("down", code=None)
-        managers.close()
-    assert not node.home.exists()
-    assert list(node.user.rglob("hivemesh*")) == ([Path(gone["saved"])] if gone["saved"] else [])

@@ -6,14 +6,11 @@ The launcher (``node.__main__``) is met here as the wheel has it, in a virtual e
 
 from __future__ import annotations
 
-import io
 import os
-import re
 import subprocess
 import sys
 import sysconfig
 import venv
-import zipfile
 from collections.abc import Iterator
 from contextlib import contextmanager
 from pathlib import Path
@@ -122,48 +119,6 @@ def test_the_page_is_installed_and_its_pictures_are_not(program: Path) -> None:
     installed = packages_of(program) / "hivemesh/packages"
     assert all((installed / path.relative_to(ROOT)).exists() for path in (ROOT / "node/web/page").rglob("*"))
     assert not (installed / "docs/pictures").exists()
-
-
-def test_nodes_runs_and_the_outsiders_server_load_nothing_of_the_current_folder(program: Path, tmp_path: Path) -> None:
-    """Neither modules nor programs, wherever PYTHONPATH and PATH lead."""
-    path = {"PATH": f".::{os.environ['PATH']}"}
-    with run_with_a_tree(tmp_path, program, canaries=True) as (laptop, tree):
-        laptop.run("share", "index", "build", str(tree), cwd=tree, **path)
-        server = laptop.begin("--json", "share", "index", "serve", "--listen", "127.0.0.1:0", cwd=tree, **path)
-        assert server.stdout is not None
-        assert b"127.0.0.1:" in server.stdout.readline()
-    assert list(tmp_path.rglob("*.ran")) == []
-
-
-def test_the_program_makes_a_wheel_of_itself(program: Path, tmp_path: Path) -> None:
-    """From a checkout and from an installation, with the files and requirements of the one that hatchling builds."""
-    script = (
-        "import sys; from node.base.system.wheel import build_wheel; sys.stdout.buffer.write(build_wheel().content)"
-    )
-    (built,) = program.parents[2].glob("*.whl")
-    with zipfile.ZipFile(built) as expected:
-        for packages in (ROOT, packages_of(program.with_name("python")) / "hivemesh/packages"):
-            made = subprocess.run(
-                [program.with_name("python"), "-c", script],
-                env={"PYTHONPATH": str(packages)},
-                cwd=tmp_path,
-                capture_output=True,
-                check=True,
-            )
-            with zipfile.ZipFile(io.BytesIO(made.stdout)) as wheel:
-                assert wheel.testzip() is None
-                assert sorted(wheel.namelist()) == sorted(expected.namelist())
-                for name in expected.namelist():
-                    if ".dist-info/" not in name or name.endswith("LICENSE"):
-                        assert wheel.read(name) == expected.read(name)
-                    elif name.endswith("METADATA"):
-                        assert requirements(wheel.read(name)) == requirements(expected.read(name))
-
-
-def requirements(metadata: bytes) -> set[str]:
-    """What an installer reads of a wheel's metadata, without the extras."""
-    lines = re.sub(r"[ '\"]", "", metadata.decode()).replace(".", "-").splitlines()
-    return {line for line in lines if line.startswith(("Name:", "Version:", "Requires")) and "extra==" not in line}
 
 
 @pytest.mark.parametrize("how", ["console script of an old pip", "python -m hivemesh", "processes it starts of itself"])

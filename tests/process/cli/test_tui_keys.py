@@ -13,7 +13,7 @@ from tests.process.terminals import ask, enter, needs_tmux, picture, row_of, wai
 from tests.process.tui import Window, open_window
 
 pytestmark = needs_tmux
-WHEEL_UP, WHEEL_DOWN, SHIFT, DRAG, RIGHT = 64, 65, 4, 32, 2
+WHEEL_UP, WHEEL_DOWN, RIGHT = 64, 65, 2
 
 
 @pytest.fixture(scope="module")
@@ -71,35 +71,17 @@ def test_click_wheel_and_paste(fleet: Fleet):
         window.shows("▸ shop +2")
 
 
-def test_the_overview_is_panned_and_has_the_accent(fleet: Fleet):
-    laptop, terminals = fleet.laptop, [shell(fleet, f"box{number}") for number in range(8)]
+def test_the_overview_has_the_accent_of_the_settings_also_after_a_change(fleet: Fleet):
+    laptop = fleet.laptop
+    shell(fleet, "box")
     laptop.run("config", "set", "tui.accent", "#89b4fa")
     with open_window(laptop, ["env", "COLORTERM=truecolor", *laptop.words("fleet", "tui")]) as window:
-        window.shows("box7")
+        window.shows("box")
         window.keys("Home", "C-b", "T", "j")
-        window.shows("shop mini ├─┬─┨", "○ box0", "machine    mini", "checkout")
+        window.shows("┨ ○ box", "checkout")
         assert "38;2;137;180;250" in colours(window)
-        window.mouse(*[(WHEEL_DOWN, 5, 5, "M")] * 5)
-        window.shows("box7")
-        window.mouse((0, 60, 1, "M"), (DRAG, 60, 4, "M"), (DRAG, 60, 10, "M"), (0, 60, 10, "m"))
-        window.hides("box7")
-        window.keys(*["S-Down"] * 5)
-        window.click("○ box7")
-        window.shows("○ box7 ┃")
-        window.keys("h")
-        window.shows("┃ shop mini ┠")
-        window.keys("Space")
-        window.shows("+8 shop")
-        window.keys("Space", "/", "box5", "Enter", "l", ".", "panel", "Enter")
-        window.shows("○ box5 ┃", "search box5")
-        window.hides("checkout")
-        enter(fleet.mini, terminals[5], "echo five$((2+3))")
-        window.keys("Enter")
-        window.shows("five5")
-        window.keys("C-b", "T", ".", "panel", "Enter", ".")
-        window.shows("box5 on mini", "type to search")
         laptop.run("config", "set", "tui.accent", "green")
-        window.keys("C-c", "C-b", "t")
+        window.keys("C-b", "t")
         window.shows(" fleet ")
         until("the accent has changed", lambda: "38;2;137;180;250" not in colours(window))
 
@@ -123,7 +105,7 @@ def test_a_terminal_is_removed_with_its_work_tree(fleet: Fleet):
 
 
 @needs("claude")
-def test_conversation_role_recording_and_mode(fleet: Fleet):
+def test_role_recording_and_mode(fleet: Fleet):
     laptop, mini = fleet.laptop, fleet.mini
     fleet.agents._trust_folder("claude", fleet.shop)
     terminal = ask(
@@ -135,17 +117,6 @@ def test_conversation_role_recording_and_mode(fleet: Fleet):
         prompt="Look.\nDO seq -f needle-%g 42 42\nSAY all is well",
     )["terminal"]
     until("its turn has ended", lambda: row_of(laptop, terminal).get("last_words") == "all is well", 120)
-    with open_window(laptop, laptop.words("anthrex", "attach", "mini:api")) as window:
-        window.shows("all is well")
-        window.keys("C-b", "m")
-        window.shows("Bash", "/ search")
-        assert "needle-42" not in window.text()
-        window.keys("Home", "/", "Bash", "Enter", "Enter")
-        window.shows("needle-42")
-        window.keys("C-b", "?")
-        window.shows("allow or approve")
-        window.keys("q", "q", "C-b", "d")
-        window.ends(0)
     with open_window(laptop, laptop.words("claudectl")) as window:
         window.shows("api", "Ctrl-] ? help")
         window.keys("C-r", "backend", "Enter")

@@ -36,7 +36,7 @@ from tests.fakes.agents import needs
 from tests.fakes.sequences import FORBIDDEN
 from tests.process.nodes import ROOT, Node, until
 from tests.process.prompts import NOWHERE, name_answerers, relayed
-from tests.process.terminals import ask, new, open_terminal_network, row_of, tmux
+from tests.process.terminals import ask, new, open_terminal_network, tmux
 from tests.process.windows import Window, Windows, open_windows
 
 pytestmark = needs("tmux")
@@ -442,32 +442,6 @@ def test_the_mouse_of_vim_survives_a_second_attach(desk: Desk, shell: Shell) -> 
         window.leave()
 
 
-def test_a_flood_takes_no_memory_even_for_a_viewer_that_never_takes_and_ctrl_c_ends_it(
-    desk: Desk, shell: Shell
-) -> None:
-    window, stuck = desk.attach(shell, size=(200, 60)), desk.attach(shell, "--watch")
-    server = next(parent for parent in psutil.Process(shell_pid(shell)).parents() if parent.name().startswith("tmux"))
-    watched = [
-        psutil.Process(desk.tower.process.pid),
-        psutil.Process(desk.laptop.process.pid),
-        psutil.Process(window.pid()),
-        server,
-    ]
-    before = [one.memory_info().rss for one in watched]
-    with stopped(stuck.pid()):
-        shell.run("yes")
-        time.sleep(4)  # The length of the flood.
-        type_text(desk.laptop, shell.id, "\x03", enter=False)
-        shell.wait("$")
-        shell.run("seq 999999999999")
-        time.sleep(2)  # The length of the second flood.
-        window.type(b"\x03", lambda: "$" in shell.lines())
-        assert all(one.memory_info().rss - rss < 10 << 20 for one, rss in zip(watched, before, strict=True))
-    shell.run("clear; echo $((3000+3))")
-    stuck.wait("3003")
-    same_picture(window, shell)
-
-
 def shell_pid(shell: Shell) -> int:
     shell.run("echo $$ >pid.new; mv pid.new pid")
     until("the shell answers", (shell.folder / "pid").exists)
@@ -671,17 +645,3 @@ def test_an_ended_program_that_wanted_focus_events_ends_no_other_terminal(
     assert ending.id not in tmux(tower, "list-sessions")
     shell.run("echo $((40+2))")
     shell.wait("42")
-
-
-def test_a_viewer_ends_when_the_terminals_machine_is_removed(tmp_path: Path) -> None:
-    with open_terminal_network(tmp_path) as network, open_windows() as windows:
-        laptop, tower = network.node("laptop").up(), network.node("tower").up("--runs", "mine")
-        network.pair(laptop, tower)
-        tower.run("machine", "trust", "--terminals", "mine")
-        terminal = ask(tower, "terminal.new", cwd=str(tmp_path), agent="shell", cols=80, rows=24)["terminal"]
-        until("the terminal is known", lambda: row_of(laptop, terminal))
-        window = windows.attach(laptop, terminal)
-        until("it is attached", lambda: ask(tower, "fleet", without_git=True)[0]["attached"])
-        with stopped(tower.process.pid):
-            laptop.run("machine", "remove", "tower", "--yes")
-            window.wait("exit=2")

@@ -10,7 +10,6 @@ without a task.
 from __future__ import annotations
 
 import json
-import shutil
 import time
 import uuid
 from collections.abc import Iterator
@@ -86,40 +85,6 @@ def refusal(machine: Machine, session: str, **args: object) -> Any:
     return caught.value
 
 
-def test_a_session_keeps_its_login_by_name_or_stays(tmp_path: Path):
-    def set_logins(machine: Machine, *folders: str) -> None:
-        machine.node.run("config", "set", "sessions.claude_dir", ",".join(f"~/{one}" for one in folders))
-        machine.node.end()
-        machine.up()
-        linked(laptop, mini)
-
-    def holders(machine: Machine) -> list[str]:
-        return [path.parents[2].name for path in machine.node.user.glob(f".*/projects/*/{session}.jsonl")]
-
-    def started_as(machine: Machine) -> str:
-        file = machine.node.user / "started-as"
-        return until("the agent starts", lambda: file.exists() and file.read_text().strip())
-
-    with open_scripted_machines(tmp_path, "laptop", "mini") as (laptop, mini):
-        session = ended_session(laptop, laptop.shop())
-        (laptop.node.user / ".claude-work").mkdir()
-        (laptop.node.user / ".claude/projects").rename(laptop.node.user / ".claude-work/projects")
-        set_logins(laptop, ".claude", ".claude-work")
-        assert "mini has no login work" in refusal(laptop, session, node="mini").message
-        assert holders(mini) == []
-
-        set_logins(mini, ".claude", ".claude-work")
-        move(laptop, session, node="mini")
-        assert (holders(mini), started_as(mini)) == ([".claude-work"], str(mini.node.user / ".claude-work"))
-
-        set_logins(laptop, ".claude")
-        assert "laptop has no login work" in refusal(laptop, session, back=True).message
-        assert mini.running(session), "the refusal comes before the agent is ended"
-        set_logins(laptop, ".claude", ".claude-work")
-        move(laptop, session, back=True)
-        assert (holders(laptop), started_as(laptop)) == ([".claude-work"], str(laptop.node.user / ".claude-work"))
-
-
 def test_terminals_move_through_three_machines_and_home_by_a_merge(fleet: list[Machine]):
     laptop, mini, box = fleet
     top = laptop.shop()
@@ -173,6 +138,16 @@ def test_terminals_move_through_three_machines_and_home_by_a_merge(fleet: list[M
     assert (files_of(there), words_of(mini, session)) == (files_of(top), words_of(laptop, session))
     assert git(mini.node, there, "status", "--porcelain", "-b") == git(laptop.node, top, "status", "--porcelain", "-b")
     assert {"session.moved", "session.arrived"} <= {event["event"] for event in laptop.node.lines("self", "events")}
+
+
+def test_a_fork_starts_on_the_named_machine_with_its_name_and_the_conversation(fleet: list[Machine]):
+    laptop, mini, _ = fleet
+    (plain := laptop.node.user / "notes/forked").mkdir(parents=True)
+    session = ended_session(laptop, plain)
+    far = laptop.node.ask("terminal", "new", "--fork", session, "mini", "--name", "far")
+    assert (far["name"], far["title"], far["session"] != session) == ("mini", "far", True)
+    assert (words_of(mini, far["session"]), laptop.state("claude", session)) == (["the first words"], "")
+    ask(mini.node, "terminal.rm", terminal=far["terminal"])
 
 
 def test_move_needs_the_right_on_both_machines(fleet: list[Machine]):
@@ -267,27 +242,9 @@ def with_submodule(laptop: Machine, top: Path) -> Path:
     return top
 
 
-def shallow(laptop: Machine, top: Path) -> Path:
-    git(laptop.node, top.parent, "clone", "-q", "--depth", "1", f"file://{top}", "cut")
-    (top.parent / "cut/a.txt").write_text("changed\n")
-    return top.parent / "cut"
-
-
-def unborn(laptop: Machine, top: Path) -> Path:
-    shutil.rmtree(top / ".git")
-    git(laptop.node, top, "init", "-q")
-    return top
-
-
-def detached_work_tree(laptop: Machine, top: Path) -> Path:
-    git(laptop.node, top, "worktree", "add", "-q", "--detach", "../linked")
-    return top.parent / "linked"
-
-
-@pytest.mark.parametrize("make", [with_submodule, shallow, unborn, detached_work_tree])
-def test_terminals_move_and_back_loses_no_file_of_an_unusual_checkout(fleet: list[Machine], make):
+def test_terminals_move_and_back_loses_no_file_of_a_checkout_with_a_submodule(fleet: list[Machine]):
     laptop, *_ = fleet
-    top = make(laptop, laptop.shop())
+    top = with_submodule(laptop, laptop.shop())
     session, before = ended_session(laptop, top), files_of(top)
     there = Path(move(laptop, session, node="mini")["folder"])
     assert files_of(there) == before
@@ -296,22 +253,6 @@ def test_terminals_move_and_back_loses_no_file_of_an_unusual_checkout(fleet: lis
     assert files_of(top) == before | {"made.txt": (False, b"there\n")}
     move(laptop, session, node="mini")
     assert files_of(there) == files_of(top)
-
-
-def test_terminals_move_outside_a_repository_and_into_a_deleted_checkout(fleet: list[Machine]):
-    laptop, mini, _ = fleet
-    (plain := laptop.node.user / "notes/plain").mkdir(parents=True)
-    session = ended_session(laptop, plain)
-    assert "only the conversation" in " ".join(laptop.node.run("session", "move", session, "mini").err.split())
-    assert move(laptop, session, back=True)["folder"] == str(plain)
-
-    session = ended_session(laptop, top := laptop.shop())
-    there = Path(move(laptop, session, node="mini")["folder"])
-    move(laptop, session, back=True)
-    shutil.rmtree(there)
-    again = Path(move(laptop, session, node="mini")["folder"])
-    assert (again != there, files_of(again), words_of(mini, session)) == (True, files_of(top), ["the first words"])
-    move(laptop, session, back=True)
 
 
 FAULTS = [

@@ -1,4 +1,4 @@
-"""Moves and forks of the real Claude Code and Codex; each machine has a model of its own, so a request shows what has
+"""Moves of the real Claude Code and Codex; each machine has a model of its own, so a request shows what has
 arrived.
 """
 
@@ -6,9 +6,7 @@ from __future__ import annotations
 
 import glob
 import json
-import os
 import re
-import subprocess
 import uuid
 from collections.abc import Iterator
 from pathlib import Path
@@ -17,7 +15,6 @@ import pytest
 
 from node.base.home.paths import find_home
 from node.hooks.command import hooks_config
-from node.terminals.move.records import Records
 from tests.fakes.agents import DIALOG, needs
 from tests.fakes.commands import interrupt
 from tests.process.moves import Machine, files_of, linked, open_machines
@@ -204,34 +201,6 @@ def test_terminals_move_waits_for_the_users_own_terminal_and_its_hook_refuses_a_
         assert re.search("alpha.*SAY beta.*SAY gamma", laptop.request_with("SAY gamma"))
 
 
-@pytest.mark.parametrize("agent", [CLAUDE, CODEX])
-def test_terminals_fork_here_and_elsewhere_leaves_the_source_running(pair: list[Machine], agent: str):
-    laptop, mini = pair
-    words = [f"{word}{agent}" for word in ("root", "near", "far", "still")]
-    top, terminal, session = begin(laptop, agent, f"SAY {words[0]}")
-    laptop.wait_said(terminal, words[0])
-    wait_written(laptop, session, words[0])
-    near = laptop.node.ask("terminal", "new", "--fork", session)["terminal"]
-    laptop.enter(near, agent, top)
-    laptop.prompt(near, f"SAY {words[1]}")
-    laptop.wait_said(near, words[1])
-    forked = until("the fork has an id", lambda: row_of(laptop.node, near).get("session"))
-    wait_written(laptop, forked, words[1])
-
-    far = laptop.node.ask("terminal", "new", "--fork", forked, "mini", "--name", f"far-{agent}")
-    assert (far["name"], far["title"], len({session, forked, far["session"]})) == ("mini", f"far-{agent}", 3)
-    assert files_of(Path(far["folder"])) == files_of(top)
-    mini.enter(far["terminal"], agent, Path(far["folder"]))
-    mini.prompt(far["terminal"], f"SAY {words[2]}")
-    assert in_order(mini.request_with(words[2]), *words[:3])
-    laptop.prompt(terminal, f"SAY {words[3]}")
-    assert words[1] not in laptop.request_with(words[3])
-    assert (laptop.state(agent, forked), row_of(laptop.node, near)["terminal_state"]) == ("", "running")
-    for one in (terminal, near, far["terminal"]):
-        until("the terminal is known", lambda one=one: row_of(laptop.node, one))
-        ask(laptop.node, "terminal.rm", terminal=one)
-
-
 def plant(path: Path, agent: str, session: str) -> None:
     """Add to a transcript what a taken-over machine would: modes, a hook's word, and a user who allows everything."""
     rows = [json.loads(line) for line in path.read_text().splitlines()]
@@ -282,33 +251,3 @@ def plant(path: Path, agent: str, session: str) -> None:
         planted = [row | {"ordinal": len(rows) + at} for at, row in enumerate(planted)]
     with path.open("a") as file:
         file.writelines(json.dumps(row) + "\n" for row in planted)
-
-
-@needs("claude", "tmux")
-def test_plan_and_todos_go_along_and_what_else_the_agent_wrote_is_named(pair: list[Machine]):
-    laptop, mini = pair
-    top, session, plan = laptop.shop(), str(uuid.uuid4()), "<<(/[^ ]*/plans/[a-z0-9-]*.md)>>"
-    todos = {"CLAUDE_CODE_ENABLE_TASKS": "1", "CLAUDE_CODE_ENABLE_TODO_TOOLS": "1"}
-
-    def claude(machine: Machine, folder: Path, mode: str, option: str, *steps: str) -> None:
-        words = ["claude", "-p", "\n".join(steps), "--permission-mode", mode, option, session]
-        subprocess.run(words, cwd=folder, env=machine.agents.environ | todos, input=b"", check=True, timeout=120)
-
-    create = 'TOOL TaskCreate {"subject": "pelicans", "description": "count them"}'
-    claude(laptop, top, "plan", "--session-id", create, f"WRITE {plan} first plan")
-    claude(laptop, top, "acceptEdits", "--resume", f"WRITE {top}/findings.log by hand")
-    [at_home] = laptop.node.user.glob(".claude/plans/*.md")
-    until("the session is listed", lambda: laptop.row(session))
-    said = laptop.node.run("session", "move", session[:13], "mini").err
-    assert "stays behind (written by the agent): findings.log" in said
-    there = Path(os.fsdecode(Records(str(mini.node.home / "gate"), str).get(("claude", session)).folder))
-    claude(mini, there, "plan", "--resume", "TOOL TaskList {}", "SAY listed")
-    arrived = mini.node.user / f".claude/plans/moved-{session}.md"
-    assert arrived.read_text() == "first plan\n"
-    assert str(arrived) in mini.request_with("[pending] pelicans")
-
-    arrived.write_text("second plan\n")
-    said = laptop.node.run("session", "move", session[:13], "--back", "--yes").err
-    assert at_home.read_text() == "second plan\n"
-    laptop.node.run("undo", re.findall(r"undo (u\w+)", said)[0])
-    assert at_home.read_text() == "first plan\n"

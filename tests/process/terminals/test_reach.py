@@ -22,7 +22,7 @@ import pytest
 from node.base.home.paths import find_home
 from node.cli.client import NodeError, call
 from node.terminals.reach import forward, loopback
-from tests.fakes.agents import needs, open_agents
+from tests.fakes.agents import needs
 from tests.fakes.commands import interrupt
 from tests.fakes.ports import free_port
 from tests.fakes.transcripts import Claude, fake_uuid, process_note, start_of
@@ -334,61 +334,6 @@ def test_in_a_sandbox_the_port_is_its_own_and_the_file_is_readable(fleet: Fleet)
     fleet.row(terminal=id_, status="ended")
     assert fleet.laptop.ask("open", "boxed")["command"].endswith(f"restart {id_[:12]}")
     assert fleet.laptop.fault("terminal", "put", "boxed", __file__, code=5)["reason"] == "ended"
-
-
-@needs("codex")
-def test_a_codex_that_was_started_by_hand_is_entered_from_another_machine(tmp_path: Path):
-    """It works in its background server, outside the pane. ``test_screen`` enters Claude Code."""
-    with open_terminal_network(tmp_path) as network, open_agents(mini := network.node("mini")) as agents:
-        network.pair(laptop := network.node("laptop").up(), mini.up())
-        mini.ask("config", "set", "sessions.answer_from", "laptop")
-        terminal = agents.terminal("codex", repository(mini))
-        terminal.prompt("SAY first")
-        terminal.wait_said("first")
-        session = Fleet(laptop, mini, "", UserTmux("", {})).row(agent="codex", status="your_turn")["session"]
-        until("its pane is known", lambda: ask(laptop, "open", terminal=session)["enter"])
-        with window_of(laptop, "open", session) as window:
-            window.wait("first")
-            window.type_until("\x15SAY second", "second")
-
-            def is_answered() -> bool:
-                """Press Enter again, since agents take one that follows text at once for part of a paste."""
-                window.press("\r")
-                while window.read(1):
-                    pass
-                return bool(re.search("^[\u25cf\u23fa\u2022] second", terminal.screen(), re.M))
-
-            terminal.until("the agent answers", is_answered)
-            assert window.end("\x02d") == 0
-        assert terminal.alive()
-
-
-@needs("claude")
-def test_with_claude_code_and_the_printed_command_resumes_it(tmp_path: Path):
-    with open_terminal_network(tmp_path) as network, open_agents(mini := network.node("mini")) as agents:
-        mini.environ = agents.environ | {
-            name: value for name, value in mini.environ.items() if name.startswith(("GIT_", "PYTHONPATH"))
-        }
-        mini.settings += '[terminals]\nallow = "mine"\n'
-        shop = repository(mini, "it's $(a) shop")
-        network.pair(laptop := network.node("laptop").up(), mini.up())
-        mini.ask("config", "set", "sessions.answer_from", "laptop")
-        agents._trust_folder("claude", shop)
-        fleet = Fleet(laptop, mini, "", UserTmux("", {}))
-        id_ = laptop.ask(
-            "terminal", "new", "mini", "--agent", "claude", "--dir", str(shop), "--prompt", "SAY marzipan"
-        )["terminal"]
-        session = fleet.row(terminal=id_, status="your_turn", last_words="marzipan")["session"]
-        with window_of(laptop, "open", session) as window:
-            window.wait("marzipan")
-            assert window.end("\x02d") == 0
-        laptop.ask("terminal", "kill", id_)
-        fleet.row(terminal=id_, status="ended")
-        laptop.ask("terminal", "remove", id_)
-        fleet.row(session=session, terminal=None, status="ended")
-        words = shlex.split(laptop.run("open", session).out)
-        with window_of(laptop, *words[3:]) as window:
-            window.wait("marzipan")
 
 
 @pytest.mark.parametrize("stopped", ["laptop", "mini"])

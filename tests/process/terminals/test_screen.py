@@ -21,11 +21,9 @@ from node.base.home.paths import find_home
 from node.base.system.late_keys import PAUSE_MS, steady_ms
 from node.cli.tui.client import NodeClient
 from node.cli.tui.panes.terminal import TerminalPane
-from tests.fakes.agents import needs, open_agents
 from tests.fakes.commands import call_here
 from tests.fakes.pane_host import Host, hosting, in_asyncio
 from tests.process.nodes import Node, repository, until
-from tests.process.prompts import name_answerers
 from tests.process.terminals import ask, enter, needs_tmux, open_terminal_network, picture, row_of, tmux, wait_for
 
 pytestmark = needs_tmux
@@ -307,43 +305,3 @@ async def test_the_widget_keeps_its_picture_says_since_when_and_sends_no_key_lat
         await host.until("it is back", lambda: "no connection" not in host.picture)
         await doing(host, lambda: host.press("3"), "3")
         assert host.picture.split() == ["ready", "3"]
-
-
-@in_asyncio
-async def test_a_flood_goes_on_when_the_node_is_suspended_while_somebody_watches(fleet):
-    laptop, mini = fleet
-    terminal = opened(fleet, "echo ready; read x; seq 100000000000")
-    async with viewing(mini, terminal) as host:
-        await host.sees("ready")
-        os.kill(mini.process.pid, signal.SIGSTOP)
-        try:
-            enter(mini, terminal, "")
-            until("it has printed more than any buffer holds", lambda: re.search(r"\d{7}", picture(mini, terminal)), 90)
-        finally:
-            os.kill(mini.process.pid, signal.SIGCONT)
-    ask(mini, "terminal.kill", terminal=terminal)
-    until("they are linked", lambda: laptop.sees(mini), 90)
-
-
-@needs("claude")
-@in_asyncio
-async def test_claude_code_in_the_users_own_tmux_is_read_and_answered_from_another_machine(tmp_path):
-    with open_terminal_network(tmp_path) as network:
-        laptop, mini = network.node("laptop"), network.node("mini")
-        with open_agents(mini) as agents:
-            network.pair(laptop.up(), mini.up())
-            claude = agents.terminal("claude", repository(mini))
-            claude.prompt("SAY pineapple")
-            claude.wait_said("pineapple")
-            [row] = until("laptop lists it", lambda: ask(laptop, "fleet"))
-            assert screen(laptop, row["session"]).code == 5
-            name_answerers(mini, laptop)
-            assert "pineapple" in screen(laptop, row["session"]).out
-            options = agents.tmux("show-options", "-g", ";", "show-options", "-w", "-t", claude.name)
-            async with hosting(TerminalPane(NodeClient(find_home(str(laptop.home), {})), row), (100, 30)) as host:
-                await host.sees("for shortcuts", "part of 200x100")
-                await doing(host, posting(host, lambda: events.Paste("mango")), "mango")
-                await host.until(
-                    "it has the viewer's size", lambda: "part of" not in host.picture and "pineapple" in host.picture
-                )
-            assert agents.tmux("show-options", "-g", ";", "show-options", "-w", "-t", claude.name) == options

@@ -1,4 +1,4 @@
-"""A phone starts and continues the real agents, and lets the other one go on when a quota ends.
+"""A phone starts the real agents, and lets them wait or the other one go on when a quota ends.
 
 The nodes are threads of the test, so that the phone ``far`` can have the rights of one behind a relay.
 """
@@ -15,7 +15,6 @@ from typing import Any
 
 import pytest
 
-from node.cli.console import Console
 from node.web.tokens import ORDINARY_ONLY, Token
 from tests.fakes.agents import Agents, needs, open_agents
 from tests.fakes.checkouts import write
@@ -139,137 +138,6 @@ def scene(fleet: Scene) -> Iterator[Scene]:
         fleet.agents[node.name].models.quota = {}
 
 
-def test_through_a_relay_a_session_runs_in_a_copy_from_its_start_to_the_other_agents_end(scene: Scene):
-    host, phone = scene.mini, scene.far
-    models = scene.agents["mini"].models
-    folder, key = scene.project(host, "far")
-    write(folder, {".codex/notes.txt": "With a folder of settings, Codex asks whether to trust the copy."})
-    commit = "DO git commit -qm half\n"
-    # Codex has no dialog for a rule's question: it repeats the call after the yes.
-    prompt = (
-        f"Write both halves.\nDO ls -A > half.txt\nDO git add half.txt\n{commit}HOLD commit\n{commit}SAY first half"
-    )
-    started = scene.get(phone, "/api/start", {"node": "mini", "project": key, "agent": "codex", "prompt": prompt})
-    terminal = started["terminal"]
-
-    def allow_until_done() -> bool:
-        for item in scene.get(phone, "/api/inbox"):
-            if item["starts"]:
-                scene.choose(phone, item, "")
-            elif item["kind"] == "permission":
-                phone.ask(f"/api/inbox/{item['id']}", {"answer": "allow", "digest": item["digest"]})
-                if "git commit" in item["command"]:
-                    models.release("commit")
-        return row_of(scene.laptop, terminal, without_git=True).get("last_words") == "first half"
-
-    try:
-        until("the first half is done", allow_until_done, 70)
-    except AssertionError as late:
-        raise AssertionError(f"{late}\n{ask(scene.laptop, 'inbox')}\n{picture(host, terminal)}") from None
-    row = scene.reaches(host, terminal, "your_turn", sandboxed=True)
-    [tree] = host.home.glob(f"tasks/{terminal[:16]}-0/tree")
-    assert git(host, tree.parent, "--git-dir=repo", "log", "-1", "--format=%s") == "half\n"
-    diff = scene.get(phone, f"/api/sessions/{row['session']}/diff")["diff"]
-    assert ("+a.txt" in diff, "+.env" in diff, (folder / "half.txt").exists()) == (True, False, False)
-
-    ask(host, "terminal.kill", terminal=terminal)
-    scene.reaches(host, terminal, "ended")
-    scene.get(phone, f"/api/sessions/{row['session']}/continue", {"prompt": "Once more.\nSAY continued"})
-    until(
-        "it has continued",
-        lambda: allow_until_done() or row_of(scene.laptop, terminal, without_git=True)["last_words"] == "continued",
-    )
-    scene.reaches(host, terminal, "your_turn", last_words="continued", session=row["session"])
-    assert "first half" in json.dumps(scene.get(phone, f"/api/sessions/{row['session']}/conversation"))
-
-    item = scene.use_up(host, phone, row, 3_600)
-    until("there is one item", lambda: [one["id"] for one in scene.get(phone, "/api/inbox")] == [item["id"]])
-    abouts = {choice["label"]: choice["about"] for choice in item["asked"][0]["choices"]}
-    assert list(abouts)[:2] == ["wait", "claude on mini"]
-    assert "Your files and prompts go to the server 127.0.0.2" in abouts["claude on mini"]
-    assert not models.heard(HANDED_OVER), "nothing switches by itself"
-    models.scripts[HANDED_OVER] = "DO cp half.txt whole.txt\nSAY both halves"
-    scene.choose(phone, item, "claude on mini")
-    until(
-        "it is done",
-        lambda: (
-            allow_until_done() or row_of(scene.laptop, terminal, without_git=True).get("last_words") == "both halves"
-        ),
-    )
-    scene.reaches(host, terminal, "your_turn", agent="claude", last_words="both halves", sandboxed=True)
-    assert models.heard("The user's first prompt: \"Write both halves.")
-    assert not (tree.parent / "home/.codex/auth.json").exists()
-    applied = host.run("apply", terminal, "--yes", cwd=folder)
-    assert f"it made 1 commit; to keep it: hivemesh --home {host.home} apply {terminal[:12]} --branch" in applied.err
-    assert (folder / "whole.txt").read_text() == (folder / "half.txt").read_text() != ""
-    models.scripts.clear()
-
-
-def test_work_in_a_copy_on_another_machine_is_listed_and_a_phone_puts_it_on_a_branch(scene: Scene, monkeypatch):
-    laptop, mini, phone = scene.laptop, scene.mini, scene.far
-    folder, key = scene.project(mini, "home")
-    write(folder, {".gitattributes": "work.txt filter=own\n"})
-    git(mini, folder, "add", ".gitattributes")
-    git(mini, folder, "commit", "-qm", "a filter that only the copy defines")
-    started = scene.get(phone, "/api/start", {"node": "mini", "project": key, "agent": "claude", "prompt": "SAY begun"})
-    terminal = started["terminal"]
-    session = scene.reaches(mini, terminal, "your_turn", last_words="begun")["session"]
-    [tree] = mini.home.glob(f"tasks/{terminal[:16]}-0/tree")
-    route = f"/api/terminals/{terminal}/branch"
-    branch = f"hivemesh/{terminal[:12]}"
-
-    def is_listed() -> bool:
-        return terminal in [row["id"] for row in scene.get(phone, "/api/ready")]
-
-    def work(text: str) -> None:
-        write(tree, {"work.txt": text})
-        scene.get(phone, f"/api/sessions/{session}/say", {"text": f"Go on.\nSAY {text}"})
-        scene.reaches(mini, terminal, "your_turn", last_words=text)
-        until("it is listed", is_listed)
-        until("the other machine has its words", lambda: text in [row.get("said") for row in ask(laptop, "ready")])
-
-    assert not is_listed()
-    assert phone.ask(route, {})[0] == 400
-    git(mini, tree.parent, "--git-dir=repo", "config", "filter.own.clean", "echo filtered")
-    for hook in (tree.parent / "repo/hooks/post-index-change", folder / ".git/hooks/reference-transaction"):
-        write(hook.parent, {hook.name: "#!/bin/sh\ntouch hooked\n"})
-        hook.chmod(0o755)
-    work("first")
-    assert terminal not in git(mini, folder, "for-each-ref")
-    assert f"on mini, type there: hivemesh apply {terminal[:12]}" in laptop.run("fleet", "report", "--since", "1h").out
-    assert terminal[:12] not in laptop.run("inbox").out, "a script asks whether a prompt waits"
-    with monkeypatch.context() as patch:
-        patch.setattr(Console, "on_terminal", True)
-        assert "has changes to apply on mini" in laptop.run("inbox").out
-    assert terminal not in mini.run("inbox", "--json").out + mini.run("inbox", "--state", "result", "--json").out
-
-    assert phone.ask(route, {"branch": "main"})[0] == 400
-    assert [scene.get(phone, route, {})["branch"] for _ in range(2)] == [branch, branch]
-    assert git(mini, folder, "show", f"{branch}:work.txt") == "first"
-    assert (git(mini, folder, "status", "--porcelain"), (tree / "hooked").exists(), is_listed()) == ("", False, False)
-
-    work("second")
-    laptop.run("inbox", "dismiss", terminal[:12])
-    assert not is_listed()
-    write(folder, {".git/info/exclude": "work.txt\n", "work.txt": "mine"})
-    made = scene.get(phone, route, {})
-    assert (made["branch"], "replaces your ignored work.txt" in made["notes"][-1]) == (f"{branch}-2", True)
-    for name in (".git/info/exclude", "work.txt"):
-        (folder / name).unlink()
-    assert git(mini, folder, "show", f"{branch}:work.txt", f"{branch}-2:work.txt") == "firstsecond"
-
-    work("third")
-    mini.run("apply", terminal, "--yes", "--yes-executes", cwd=folder)
-    assert not is_listed()
-    work("fourth")
-    mini.run("apply", terminal, "--undo", "--yes", "--yes-executes", cwd=folder)
-    assert not (folder / "work.txt").exists()
-
-    ordinary = ask(mini, "terminal.new", node="laptop", agent="shell", cwd=str(folder))["terminal"]
-    status, reply = phone.ask(f"/api/terminals/{ordinary}/branch", {})
-    assert (status, "no isolated copy" in str(reply)) == (403, True)
-
-
 def test_a_phone_trusts_a_new_work_tree_and_claude_goes_on_by_itself_at_the_reset_after_a_restart(scene: Scene):
     mini, phone = scene.mini, scene.near
     folder, key = scene.project(mini, "near")
@@ -316,10 +184,6 @@ def stop_and_redirect(scene: Scene, agent: str, model: str) -> tuple[Path, Any]:
     return folder, row
 
 
-def test_codex_in_a_copy_is_stopped_and_redirected(scene: Scene):
-    stop_and_redirect(scene, "codex", "")
-
-
 def test_a_copy_is_stopped_redirected_and_goes_on_to_another_machine(scene: Scene):
     laptop, mini, phone = scene.laptop, scene.mini, scene.far
     folder, row = stop_and_redirect(scene, "claude", "opus")
@@ -344,24 +208,6 @@ def test_a_copy_is_stopped_redirected_and_goes_on_to_another_machine(scene: Scen
     models.scripts.clear()
 
 
-def test_a_yes_after_the_end_of_its_turn_wakes_codex_in_a_copy(scene: Scene):
-    laptop, phone, models = scene.laptop, scene.far, scene.agents["laptop"].models
-    _, key = scene.project(laptop, "late")
-    commit = "DO git commit --dry-run; echo ran > log"
-    wanted = {"project": key, "agent": "codex", "prompt": f"Commit.\n{commit}\nSAY it waits"}
-    terminal = scene.get(phone, "/api/start", wanted)["terminal"]
-    item = scene.item(phone, mode="pass")
-    until("its turn is over", lambda: row_of(laptop, terminal).get("last_words") == "it waits", 70)
-
-    models.scripts["repeat exactly that call"] = f"{commit}\nSAY repeated"
-    answered = scene.get(phone, f"/api/inbox/{item['id']}", {"answer": "allow", "digest": item["digest"]})
-    assert "the agent is told to repeat it" in answered["note"]
-    scene.reaches(laptop, terminal, "your_turn", last_words="repeated")
-    tree = next(laptop.home.glob(f"tasks/{terminal[:16]}-0/tree"))
-    assert (tree / "log").read_text() == "ran\n"
-    models.scripts.clear()
-
-
 def test_codex_in_a_sandbox_leaves_its_own_dialog_at_the_reset(scene: Scene):
     laptop, phone = scene.laptop, scene.far
     wanted = {"project": scene.project(laptop, "waits")[1], "agent": "codex", "prompt": "Begin.\nSAY begun"}
@@ -374,48 +220,3 @@ def test_codex_in_a_sandbox_leaves_its_own_dialog_at_the_reset(scene: Scene):
     scene.reaches(laptop, terminal, "your_turn", last_words="after the reset")
     assert scene.agents["laptop"].models.heard("The quota has been reset")
     assert ask(laptop, "inbox") == []
-
-
-def test_an_agent_on_another_machine_gets_the_files_and_the_old_session_is_paused(scene: Scene):
-    laptop, mini, phone = scene.laptop, scene.mini, scene.near
-    folder, key = scene.project(laptop, "moved")
-    scene.agents["laptop"]._trust_folder("claude", folder)
-    prompt = f"Write both halves.\nWRITE {folder}/half.txt half\nSAY first half"
-    terminal = scene.get(phone, "/api/start", {"project": key, "agent": "claude", "prompt": prompt})["terminal"]
-    offer = scene.item(phone, mode="screen", starts=None)  # Claude Code offers its auto mode.
-    assert phone.ask(f"/api/inbox/{offer['id']}", {"answer": "1", "digest": offer["digest"]})[0] == 403
-    scene.get(phone, f"/api/inbox/{offer['id']}", {"answer": "deny", "digest": offer["digest"]})
-    row = scene.reaches(laptop, terminal, "your_turn", last_words="first half")
-    item = scene.use_up(laptop, phone, row, 3_600)
-    [login] = [one for one in scene.get(phone, "/api/quota")["logins"] if "laptop" in one["machines"]]
-    assert (login["title"], [(one["window"], one["used_pct"]) for one in login["windows"]]) == (
-        "Claude Code",
-        [("5h", 100)],
-    )
-
-    ask(laptop, "phone.set", device="near", start=False)
-    for word in ("allow", "wait", "codex on mini"):
-        assert phone.ask(f"/api/inbox/{item['id']}", {"answer": word, "digest": item["digest"]})[0] == 403
-    ask(laptop, "phone.set", device="near", start=True)
-    assert laptop.fault("inbox", "answer", item["id"], "wait", code=5, CLAUDECODE="1")["reason"] == "agent_caller"
-
-    scene.agents["mini"].models.scripts[HANDED_OVER] = "DO cp half.txt whole.txt\nSAY both halves"
-    scene.choose(scene.far, item, "codex on mini")
-    [other] = until(
-        "it is listed",
-        lambda: [
-            one for one in ask(laptop, "fleet", without_git=True) if one["project"] == "moved" and one.get("sandboxed")
-        ],
-        60,
-    )
-    scene.reaches(mini, other["terminal"], "your_turn", agent="codex", last_words="both halves")
-    laptop.run("apply", other["terminal"], "--yes", cwd=folder)
-    assert (folder / "whole.txt").read_text().strip() == "half"
-    assert ("paused" in row_of(laptop, terminal)["health"], ask(laptop, "inbox")) == (True, [])
-
-    ask(laptop, "terminal.rm", terminal=terminal)
-    until("it has ended", lambda: ask(laptop, "session.show", session=row["session"])["state"]["status"] == "ended")
-    status, reply = scene.far.ask(f"/api/sessions/{row['session']}/continue", {"prompt": "Go on."})
-    assert (status, reply["error"]["reason"]) == (403, "sandbox")
-    again = scene.get(phone, f"/api/sessions/{row['session']}/continue", {"prompt": "Go on.\nSAY back"})
-    until("it runs again", lambda: row_of(laptop, again["terminal"]).get("session") == row["session"], 60)

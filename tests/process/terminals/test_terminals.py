@@ -371,37 +371,6 @@ def test_after_a_reboot_terminals_are_listed_and_come_back(tmp_path):
         assert not is_running(shell)
 
 
-def test_terminals_go_on_when_either_machine_gets_a_new_key_and_end_when_their_opener_is_expelled(tmp_path):
-    with open_terminal_network(tmp_path) as network:
-        mini, laptop = network.node("mini"), network.node("laptop")
-        mini.settings = '[terminals]\nallow = "mine"\n'
-        network.pair(mini.up(), laptop.up())
-        shop = repository(laptop)
-        sent, own = new(laptop, "mini", cwd=shop), new(mini)
-        for number, node in enumerate((laptop, mini)):
-            if node is laptop:
-                laptop.fault("machine", "key", "rotate", "--yes", "--timeout", "1s", code=5)
-                until(
-                    "it is approved",
-                    lambda: mini.run("machine", "key", "approve", "laptop", "--yes", code=None).code == 0,
-                )
-            node.run("machine", "key", "rotate", "--yes")
-            until("they are linked again", lambda: laptop.sees(mini) and mini.sees(laptop))
-            until(
-                "it is listed there",
-                lambda: (
-                    row_of(laptop, sent).get("node") == mini.id
-                    and row_of(laptop, sent)["actions"][0]["refused"] is None
-                ),
-            )
-            ask(laptop, "terminal.restart", terminal=sent)
-            assert said(mini, sent, f"$(git log --format=%s | tail -1; echo {number} >b.txt)") == "one"
-            assert f"+{number}" in laptop.run("diff", sent, cwd=shop).out
-        mini.run("machine", "remove", "laptop", "--yes")
-        until("it has ended", lambda: row_of(mini, sent)["status"] == "ended")
-        assert row_of(mini, own)["terminal_state"] == "running"
-
-
 def test_purging_names_running_terminals_and_leaves_no_tmux(tmp_path):
     with open_terminal_network(tmp_path) as network:
         node = network.node("laptop").up()

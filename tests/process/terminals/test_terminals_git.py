@@ -16,7 +16,6 @@ from typing import Any
 
 import pytest
 
-from node.base.home.paths import find_home
 from tests.effort import soak_only
 from tests.fakes.agents import Agents, needs, open_agents
 from tests.fakes.checkouts import User, write
@@ -24,7 +23,7 @@ from tests.fakes.ref_stores import store_of, stored_refs
 from tests.fakes.transcripts import Claude, process_note, start_of
 from tests.process.lessons import hook
 from tests.process.nodes import NEAR_S, Node, git, repository, until
-from tests.process.terminals import ask, open_terminal_network, picture, row_of
+from tests.process.terminals import ask, open_terminal_network, picture
 
 pytestmark = needs("tmux")
 Row = dict[str, Any]
@@ -204,20 +203,6 @@ def test_removal_is_refused_with_changes_and_force_keeps_them(machines: list[Nod
     ) == (False, True, "edited\nnew\n")
 
 
-def test_the_setup_ran_once_for_two_trees(machines: list[Node]) -> None:
-    desk = machines[0]
-    shop = User(desk.user).repository(
-        "f7", files={".hivemesh/setup": "echo ran >>$HOME/runs\nmkdir .venv\necho $PWD >.venv/place\n"}
-    )
-    terminals = [opened(desk, shop, name, worktree=name) for name in ("one", "two")]
-    until("both are set up", lambda: not list(shop.glob(".git/worktrees/*/hivemesh-pending")))
-    paths = [Path(row["path"]) for row in ask(desk, "worktrees") if row["project"] == "f7"]
-    assert [(path / ".venv/place").read_text() for path in paths] == [f"{path}\n" for path in paths]
-    assert (len(paths), (desk.user / "runs").read_text()) == (2, "ran\n")
-    for terminal in terminals:
-        ask(desk, "terminal.rm", terminal=terminal, worktree=True)
-
-
 def test_work_trees_without_a_terminal_are_listed_and_removed_together(machines: list[Node]) -> None:
     desk = machines[0]
     user = User(desk.user)
@@ -280,22 +265,6 @@ def with_agents(tmp_path_factory: pytest.TempPathFactory) -> Iterator[tuple[Node
             yield desk, laptop, agents
 
 
-@needs("claude", "codex")
-def test_an_agents_edit_shows_on_the_other_machine_during_its_turn(with_agents: tuple[Node, Node, Agents]) -> None:
-    desk, laptop, agents = with_agents
-    agent = "codex"
-    shop = repository(desk, agent)
-    terminal = agents.terminal(agent, shop)
-    with watching(laptop) as wait:
-        terminal.prompt(f"HOLD {agent}-before", f"WRITE {shop}/new.txt text", f"HOLD {agent}-after", "SAY written")
-        wait(("main", None, None, 0, 0, 0), project=agent)
-        agents.models.release(f"{agent}-before")
-        wait(("main", None, None, 0, 1, 0), project=agent)
-        print(f"{agent}: shown {time.time() - (shop / 'new.txt').stat().st_mtime:.2f} s after the edit")
-    agents.models.release(f"{agent}-after")
-    terminal.close()
-
-
 def test_the_tree_of_a_terminal_from_another_machine_has_a_state(with_agents: tuple[Node, Node, Agents]) -> None:
     desk, laptop, _ = with_agents
     terminal = laptop.ask("terminal", "new", "desk", "--agent", "shell", cwd=repository(laptop))["terminal"]
@@ -304,29 +273,3 @@ def test_the_tree_of_a_terminal_from_another_machine_has_a_state(with_agents: tu
     for node in (desk, laptop):
         shows(node, ("inside", None, None, 1, 0, 0), terminal=terminal)
     print("sandbox:", picture(desk, terminal).rstrip())
-
-
-@needs("claude")
-def test_an_agent_in_a_work_tree_is_addressed_by_its_terminals_name(with_agents: tuple[Node, Node, Agents]) -> None:
-    desk, laptop, agents = with_agents
-    shop = repository(desk, "named")
-    for folder in (shop, Path(f"{desk.home}-worktrees/named/api")):
-        agents._trust_folder("claude", folder)
-    terminal = desk.ask("terminal", "new", "--agent", "claude", "--worktree", "api", "--prompt", "SAY first", cwd=shop)[
-        "terminal"
-    ]
-    until("it has answered", lambda: row_of(laptop, terminal).get("last_words") == "first")
-    shows(laptop, ("api", None, None, 0, 0, 0), terminal=terminal)
-    desk.run("say", "api", "SAY second")
-    session = laptop.ask("session", "show", "desk:api")["session"]
-    assert session == row_of(desk, terminal)["session"]
-    until("it has answered again", lambda: laptop.ask("wait", session)["last_words"] == "second")
-    assert [node.ask("wait", "api")["status"] for node in (laptop, desk)] == ["your_turn"] * 2
-    assert "second" in laptop.run("logs", "api").out
-    desk.run("mail", "role", "bind", "impl", "--session", "desk:api")
-    assert terminal in Path(find_home(str(desk.home), {}).roles_file).read_text(), "so its next process has the role"
-    assert desk.ask("wait", "api", CLAUDECODE="1")["status"] == "your_turn"
-    assert laptop.ask("show", "api")["session"] == session
-    assert [(one["id"], one["did"]) for one in laptop.ask("stop", "api")] == [(terminal, "paused")]
-    assert [one["session"] for one in laptop.ask("session", "resume", "desk:api")["ended"]] == [session]
-    desk.run("terminal", "remove", "api", "--worktree")

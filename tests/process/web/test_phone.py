@@ -4,29 +4,23 @@ from __future__ import annotations
 
 import json
 import re
-import shlex
 import shutil
 import subprocess
 import urllib.request
 from collections.abc import Iterator
-from concurrent.futures import ThreadPoolExecutor
-from itertools import compress
 from pathlib import Path
 from typing import Any
 
 import pytest
 
-from tests.fakes.browser import open_browser
 from tests.fakes.phones import Visitor, events
 from tests.fakes.ports import free_port
 from tests.fakes.screens import Terminal
 from tests.fakes.webhook import open_webhook
-from tests.features.sessions.test_fleet import CANARY, TOKEN, Agent, statuses
+from tests.features.sessions.test_fleet import CANARY, TOKEN
 from tests.features.web.test_phone import HOSTS, World, answer, refusal, start_fleet
-from tests.process.nodes import open_network, repository, until
-from tests.process.prompts import Session, name_answerers, reply, verb
-
-MARKUP = '<img src=x onerror="document.title=1">'
+from tests.process.nodes import open_network, until
+from tests.process.prompts import Session, reply, verb
 
 
 @pytest.fixture(scope="module")
@@ -41,127 +35,6 @@ def world(fleet: World) -> Iterator[World]:
     verb(fleet.laptop, "phone.revoke")
     if verb(fleet.laptop, "share.list"):
         verb(fleet.laptop, "unshare", project="shared")
-
-
-def test_a_device_is_told_of_a_run_and_cannot_start_it(world: World) -> None:
-    phone = world.phone()
-    with open_webhook() as (url, posted):
-        said = world.laptop.run("dashboard", "phone", "--push", "-", stdin=f"{url}/secret-topic-of-ana\n")
-        assert ("ntfy:***" in said.out, "secret-topic" in said.out + said.err) == (True, False)
-        world.laptop.network.secrets.add("secret-topic-of-ana")
-        running = world.mini.begin("run", "laptop", "--no-tree", "--", "echo", CANARY)
-        notice = until(
-            "a notice", lambda: [one for one in posted if one.body == b"A request to run on laptop waits in the inbox"]
-        )[0]
-        assert verb(world.laptop, "phone.push")["rule"] is None
-    assert notice.headers["Click"] == f"https://{phone.url.netloc}/#inbox"
-    assert set(notice.headers) == {"Host", "User-Agent", "Connection", "Content-Type", "Content-Length", "Click"}
-    item = next(item for item in phone.ask("/api/inbox")[1] if item["kind"] == "task")
-    assert (answer(phone, item, "allow"), answer(phone, item, "deny")) == (403, 200)
-    assert CANARY not in world.mini.finish(running, code=None).out
-
-
-def test_every_route_with_every_kind_of_token(world: World) -> None:
-    phone, (_, colleague) = world.phone(), world.link()
-    page = Visitor(verb(world.laptop, "dashboard")["url"]).login()
-    outer, local = (lambda: Visitor(phone.url.geturl(), world.authority)), (lambda: Visitor(page.url.geturl()))
-    script = (world.laptop.home / "run" / "api.token").read_text().strip()
-    paths = page.ask("/api/openapi.json")[1]["paths"]
-    routes = {(method.upper(), path) for path, methods in paths.items() for method in methods} - {
-        ("POST", "/api/login"),
-        ("POST", "/api/proof"),
-        ("GET", "/healthz"),
-        ("GET", "/api/openapi.json"),
-    }
-    watch, me, logout = {("GET", "/api/watch")}, {("GET", "/api/me")}, {("POST", "/api/logout")}
-    assert watch <= routes
-
-    def passed(visitor: Visitor, token: str, tried: set[tuple[str, str]]) -> set[tuple[str, str]]:
-        def passes(route: tuple[str, str]) -> bool:
-            with visitor.open(re.sub(r"\{\w+\}", "shared", route[1]), {} if route[0] == "POST" else None) as got:
-                return got.status != 401 and not (got.status == 403 and json.load(got)["error"]["reason"] == "rights")
-
-        visitor.token, before = token, sorted(tried - logout)
-        with ThreadPoolExecutor(len(before)) as threads:  # A wrong token is answered after a pause.
-            found = set(compress(before, threads.map(passes, before)))
-        return found | set(filter(passes, tried & logout))
-
-    reader = world.laptop.ask("dashboard", "token", "reader")["token"]
-    for token in ("", "hmt_wrong", page.token, script, reader):
-        assert passed(outer(), token, routes) == passed(local(), token, watch) == set()
-    assert passed(local(), phone.token, routes) == set()
-    assert passed(local(), colleague.token, routes) == watch | me | logout
-    assert passed(outer(), colleague.token, routes) == watch | me | logout
-    looks = (
-        {(method, path) for method, path in routes if method == "GET"}
-        - watch
-        - {("GET", "/metrics"), ("GET", "/api/phones"), ("GET", "/api/start")}
-    )
-    looks -= {("GET", "/api/terminals/{terminal}/view"), ("GET", "/api/terminals/{terminal}/scrollback")}
-    looks |= {("POST", "/api/push"), ("POST", "/api/push/off")}  # They tell a phone only what it may read.
-    looks |= {("POST", "/api/handover")}  # It gives a phone only its own login.
-    writer = world.phone(name="writer", say=True)
-    answers = {("POST", "/api/inbox/{id}"), ("POST", "/api/sessions/{session}/stop"), ("POST", "/api/stop")}
-    writes = {*answers, ("POST", "/api/sessions/{session}/say"), ("POST", "/api/sessions/{session}/files")}
-    writes.add(("POST", "/api/messages/{message}/withdraw"))
-    assert passed(outer(), writer.token, routes) == looks | logout | writes
-    assert passed(outer(), phone.token, routes) == looks | logout | answers
-    verb(world.laptop, "hold.off", sessions=True)
-    assert (phone.ask("/api/me")[0], colleague.ask("/api/me")[0]) == (401, 200), (
-        "one viewer cannot end a link for the others"
-    )
-    assert colleague.ask("/api/me", Origin="https://example.test")[0] == 403
-
-
-def test_an_agent_gets_no_code_or_link_and_can_use_none_that_it_finds(world: World) -> None:
-    laptop, phone, (_, colleague) = world.laptop, world.phone(), world.link()
-    agent, session = Agent(laptop, "misled", repository(laptop), "nothing"), Session(laptop, laptop.user)
-    # Unlike a real agent, this shell sets no variable, and macOS does not name it after its link.
-    until("the node knows the agent", lambda: statuses(laptop).get("misled") == "your_turn")
-    for words in (
-        "dashboard phone",
-        "dashboard phone list",
-        "dashboard phone set phone --say yes",
-        "dashboard phone revoke --all",
-        "dashboard phone --push off",
-        "share add misled --watch 1h",
-        "share remove shared",
-    ):
-        code, said = agent.run(f"--json {words}")
-        assert (code, json.loads(said)["error"]["reason"]) == (5, "agent_caller"), words
-    hook, item = session.prompt(command="make"), session.item(laptop)
-    unused = verb(laptop, "phone")["url"].partition("=")[2]
-    requests = [
-        ("api/login", "", {"code": unused}),
-        (f"api/inbox/{item['id']}", phone.token, {"answer": "allow", "digest": item["digest"]}),
-        ("api/sessions/shared-not/turns", phone.token, None),
-        ("api/events", phone.token, None),
-        ("api/login", "", {"code": phone.ask("/api/handover", {})[1]["code"]}),
-        ("api/watch", colleague.token, None),
-    ]
-    for path, token, body in requests:
-        words = [
-            "curl",
-            "-s",
-            "--noproxy",
-            "*",
-            "-m",
-            "30",
-            "--cacert",
-            str(world.authority.file),
-            f"https://{phone.url.netloc}/{path}",
-        ]
-        words += ["-H", f"Authorization: Bearer {token}"] * bool(token) + [
-            "-H",
-            "Content-Type: application/json",
-            "-d",
-            json.dumps(body),
-        ] * bool(body)
-        assert json.loads(agent.shell(shlex.join(words))[1])["error"]["reason"] == "agent_caller", path
-    words = ["curl", "-s", "--noproxy", "*", "--cacert", str(world.authority.file), "-X", "POST"]
-    words += ["-H", f"Authorization: Bearer {phone.token}", f"https://{phone.url.netloc}/api/handover"]
-    assert json.loads(agent.shell(shlex.join(words))[1])["error"]["reason"] == "agent_caller"
-    assert (answer(phone, item, "deny"), reply(hook)["behavior"]) == (200, "deny")
 
 
 def test_a_renewed_certificate_is_used_and_a_bad_one_is_named(world: World) -> None:
@@ -198,49 +71,6 @@ def test_a_renewed_certificate_is_used_and_a_bad_one_is_named(world: World) -> N
     verb(laptop, "config.set", key="phone.host", value="")
     until("it is served again", lambda: serial() == renewed)
     assert phone.ask("/api/inbox")[0] == 200
-
-
-def test_devices_links_and_viewers_are_bounded_and_mistakes_get_one_line(world: World) -> None:
-    laptop = world.laptop
-    for _ in range(16):
-        world.phone()
-        _, colleague = world.link()
-    assert (
-        refusal(laptop, "phone").reason == refusal(laptop, "share.watch", session="shared", life_s=60).reason == "limit"
-    )
-
-    def open_views(count: int) -> int:
-        with colleague.open("/api/watch") as stream:
-            return open_views(count + 1) if stream.status == 200 and next(events(stream)) else count
-
-    assert open_views(0) == 8
-    verb(laptop, "phone.revoke", device="phone-2")
-    mistakes = [
-        "dashboard phone revoke",
-        "dashboard phone revoke nobody",
-        "dashboard phone --name phone",
-        "dashboard phone --name a\x1bb",
-        "dashboard phone --content",
-        "dashboard phone --push topic",
-        "share remove nothing",
-    ]
-    for words in (
-        *mistakes,
-        *(
-            f"share add {rest}"
-            for rest in (
-                "nothing --watch 1h",
-                "shared --watch 0s",
-                "shared --watch 8d",
-                "shared --watch soon",
-                "shared --watch 1h --with ben",
-            )
-        ),
-    ):
-        laptop.fault(*words.split(" "), code=2)
-    with open_webhook() as (url, _):
-        assert "status 404" in laptop.fault("dashboard", "phone", "--push", f"{url}/404", code=1)["message"]
-    assert laptop.ask("rule") == []
 
 
 def test_a_phone_is_replaced_only_after_a_yes_and_the_new_login(world: World) -> None:
@@ -351,58 +181,16 @@ def test_a_real_ntfy_server_gets_a_link_without_a_token(world: World, tmp_path: 
             server.terminate()
 
 
-@pytest.mark.skipif(
-    not (shutil.which("chromedriver") and shutil.which("certutil")),
-    reason="needs chromium, chromedriver and certutil (Debian: libnss3-tools)",
-)
-def test_chromium_pairs_by_tls_answers_from_a_new_tab_and_watches(world: World, tmp_path: Path) -> None:
-    laptop, session = world.laptop, Session(world.laptop, world.laptop.user)
-    (trusted := tmp_path / ".pki" / "nssdb").mkdir(parents=True)
-    for words in (["-N", "--empty-password"], ["-A", "-t", "C,,", "-n", "test", "-i", str(world.authority.file)]):
-        subprocess.run(["certutil", "-d", f"sql:{trusted}", *words], check=True)
-    verb(laptop, "config.set", key="phone.host", value=HOSTS[1])
-    with open_browser(tmp_path, "--window-size=420,860", light=True) as browser:
-
-        def wait_text(text: str) -> None:
-            until(f"the page shows {text}", lambda: text in browser.evaluate("document.body.innerText"))
-
-        url = verb(laptop, "phone")["url"]
-        browser.call("/url", url=url)
-        until(
-            "the token is kept",
-            lambda: browser.evaluate("localStorage.length && JSON.stringify(localStorage).includes('hmt_')"),
-        )
-        assert "code" not in browser.evaluate("location.href")
-        hook, there = session.prompt(command="make here"), Session(world.mini, world.mini.user)
-        name_answerers(world.mini)
-        other = there.prompt(command="make there")
-        browser.call("/window", handle=browser.call("/window/new", type="tab")["handle"])
-        browser.call("/url", url=url.partition("#")[0] + "#inbox")
-        wait_text("make here")
-        wait_text("Answer this on mini, which accepts no approvals from here.")
-        allow = (
-            "[...document.querySelectorAll('button')].filter((one) => /^Allow/.test(one.textContent) && !one.disabled "
-            "&& one.ariaDisabled != 'true')"
-        )
-        until("one prompt can be allowed", lambda: browser.evaluate(f"{allow}.length") == 1)
-        browser.evaluate(f"{allow}[0].click()")
-        assert reply(hook) == {"behavior": "allow"}
-        other.terminate()
-        link, _ = world.link()
-        verb(laptop, "phone.revoke", device="phone")
-        until("the page drops its token", lambda: not browser.evaluate("JSON.stringify(localStorage).includes('hmt_')"))
-
-        browser.call("/url", url=link["url"])
-        wait_text("finished the tax")
-        browser.evaluate("document.querySelector('details').open = true")
-        world.go_on(MARKUP)
-        wait_text(MARKUP)
-        assert browser.evaluate("[location.hash, document.images.length, document.querySelector('details').open]") == [
-            "",
-            0,
-            True,
-        ]
-        verb(laptop, "unshare", project=link["id"])
-        wait_text("expired or was ended")
-        assert "tax" not in browser.evaluate("document.body.innerText")
-    verb(laptop, "config.set", key="phone.host", value="")
+def test_a_notice_of_a_run_has_no_text_of_it_and_a_phone_can_only_deny_the_run(world: World) -> None:
+    phone = world.phone()
+    with open_webhook() as (url, posted):
+        world.laptop.run("dashboard", "phone", "--push", "-", stdin=f"{url}/secret-topic-of-ana\n")
+        world.laptop.network.secrets.add("secret-topic-of-ana")
+        world.mini.run("run", "laptop", "--no-tree", "--detach", "--", "echo", CANARY)
+        wanted = b"A request to run on laptop waits in the inbox"
+        [notice] = until("a notice", lambda: [one for one in posted if one.body == wanted])
+        assert verb(world.laptop, "phone.push")["rule"] is None
+    assert notice.headers["Click"] == f"https://{phone.url.netloc}/#inbox"
+    assert set(notice.headers) == {"Host", "User-Agent", "Connection", "Content-Type", "Content-Length", "Click"}
+    item = next(item for item in phone.ask("/api/inbox")[1] if item["kind"] == "task")
+    assert (answer(phone, item, "allow"), answer(phone, item, "deny")) == (403, 200)

@@ -1,6 +1,4 @@
-"""Tests of the first view, the preview and the questions of tasks, on a fixed fleet; ``test_tui_day.py`` has the way
-through them with real nodes.
-"""
+"""Tests of the first view, the preview and the questions of tasks, on a fixed fleet."""
 
 from __future__ import annotations
 

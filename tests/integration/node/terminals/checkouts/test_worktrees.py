@@ -5,16 +5,18 @@ from __future__ import annotations
 import shlex
 import shutil
 import subprocess
+from collections.abc import Awaitable, Callable
 from dataclasses import replace
 from pathlib import Path
 
 import pytest
+import trio
 
 from mesh.base.errors import OurFault, Refused, Usage
 from node.base.config.run_settings import RunSettings
 from node.base.projects.work_tree import WorkTree
+from node.terminals.checkouts import prepare
 from node.terminals.checkouts.exclude import exclude
-from node.terminals.checkouts.prepare import PENDING
 from node.terminals.checkouts.private_repository import CheckoutGit
 from node.terminals.checkouts.uncommitted import find_uncommitted
 from node.terminals.checkouts.worktrees import KEPT_REFS, Removal, Worktree, Worktrees
@@ -22,11 +24,6 @@ from node.undo.restore import restore
 from tests.fakes.checkouts import User, write
 from tests.fakes.job_lines import make_context
 from tests.fakes.set_aside import undo
-
-SETUP = (
-    "# hivemesh: lock deps.lock\necho ran >>$HOME/runs\n[ ! -e $HOME/fail ] || exit 3\nmkdir .venv\n"
-    "echo $PWD >.venv/place\n"
-)
 
 
 @pytest.fixture
@@ -230,30 +227,6 @@ async def test_mistakes_make_nothing(user: User, trees: Worktrees) -> None:
     write(user.home, {"trees": "a file"})
     with pytest.raises(OurFault, match="cannot be made"):
         await trees.add(shop, "x")
-
-
-async def test_the_setup_runs_once_for_two_trees_and_again_after_a_failure_or_a_new_lock_file(
-    user: User, trees: Worktrees
-) -> None:
-    shop = user.repository(files={".hivemesh/setup": SETUP, "deps.lock": "1"})
-    write(user.home, {"carry/shop/.env": "KEY=1", "fail": ""})
-    first, second = await trees.add(shop, "one"), await trees.add(shop, "two")
-    assert not (user.home / "runs").exists(), "the node itself runs no script"
-    assert "not set up" in start(user, first)
-    (user.home / "fail").unlink()
-    assert trees.prefix(first.path) == first.prefix
-    assert ("running" in start(user, first), start(user, second), start(user, second)) == (True, "", "")
-    for tree in (first, second):
-        assert ((tree.path / ".venv/place").read_text(), (tree.path / ".env").read_text()) == (
-            f"{tree.path}\n",
-            "KEY=1",
-        )
-        assert (user.git(tree.path, "status", "-s"), trees.prefix(tree.path)) == ("", ())
-        assert not (shop / ".git/worktrees" / tree.branch / PENDING).exists()
-    user.commit(shop, {"deps.lock": "2"})
-    start(user, await trees.add(shop, "three"))
-    assert (user.home / "runs").read_text() == "ran\n" * 3
-    assert (await trees.remove(first.path, force=False)).kept is None
 
 
 async def test_filters_run_in_the_terminal_and_not_in_the_node(user: User, trees: Worktrees) -> None:
@@ -509,3 +482,42 @@ async def test_included_files_follow_no_link_of_the_branch_and_are_never_copied_
     monkeypatch.setattr("node.terminals.checkouts.include.INCLUDED_FILES_MAX", 1)
     tree = await trees.add(shop, "many")
     assert (list(tree.path.rglob("*.key")), any("none is copied" in note for note in tree.notes)) == ([], True)
+
+
+SETUP = (
+    "# hivemesh: lock deps.lock\necho ran >>$HOME/runs\n[ ! -e $HOME/fail ] || exit 3\nmkdir .venv\n"
+    "echo $PWD >.venv/place\n"
+)
+
+
+@pytest.fixture
+def finish(user: User, monkeypatch: pytest.MonkeyPatch) -> Callable[[Worktree], Awaitable[None]]:
+    """Finish a work tree as its terminal does, but without a new interpreter."""
+    for name, value in user.environ.items():
+        monkeypatch.setenv(name, value)
+    monkeypatch.chdir(user.home)
+    return lambda tree: trio.to_thread.run_sync(prepare.main, *tree.prefix[-4:])
+
+
+async def test_the_setup_runs_once_for_two_trees_and_each_gets_the_carried_files(user: User, trees: Worktrees, finish):
+    shop = user.repository(files={".hivemesh/setup": SETUP, "deps.lock": "1"})
+    write(user.home, {"carry/shop/.env": "KEY=1"})
+    both = await trees.add(shop, "one"), await trees.add(shop, "two")
+    assert not (user.home / "runs").exists(), "the node itself runs no script"
+    for tree in both:
+        await finish(tree)
+        assert [(tree.path / name).read_text() for name in (".venv/place", ".env")] == [f"{tree.path}\n", "KEY=1"]
+        assert (user.git(tree.path, "status", "-s"), trees.prefix(tree.path)) == ("", ())
+    assert (user.home / "runs").read_text() == "ran\n"
+
+
+async def test_the_setup_runs_again_after_a_failure_and_for_a_new_lock_file(user: User, trees: Worktrees, finish):
+    shop = user.repository(files={".hivemesh/setup": SETUP, "deps.lock": "1"})
+    write(user.home, {"fail": ""})
+    await finish(tree := await trees.add(shop, "one"))
+    assert trees.prefix(tree.path) == tree.prefix
+    (user.home / "fail").unlink()
+    await finish(tree)
+    user.commit(shop, {"deps.lock": "2"})
+    await finish(await trees.add(shop, "two"))
+    assert (user.home / "runs").read_text() == "ran\n" * 3

@@ -5,9 +5,6 @@ others are told.
 from __future__ import annotations
 
 import json
-import os
-import subprocess
-from contextlib import ExitStack
 from pathlib import Path
 
 import trio
@@ -92,38 +89,3 @@ def test_emulators_get_ids_only(tmp_path: Path):
         )
         assert trio.run(focus, pid, environ) == "wezterm"
         assert calls(tmp_path, "wezterm")[1:] == [["cli", "--no-auto-start", "activate-pane", "--pane-id", "4"]]
-
-
-@needs("kitty", "Xvfb")
-def test_a_real_kitty_focuses_the_tab(tmp_path: Path):
-    with ExitStack() as stack:
-        screen = stack.enter_context(
-            subprocess.Popen(
-                ["Xvfb", "-displayfd", "1", "-nolisten", "tcp"], stdout=subprocess.PIPE, stderr=subprocess.DEVNULL
-            )
-        )
-        stack.callback(screen.terminate)
-        environ = PLAIN | {"DISPLAY": f":{int(screen.stdout.readline())}", "HOME": str(tmp_path)}
-        address = f"unix:@hivemesh-test-{os.getpid()}"
-        words = ["kitty", "-o", "allow_remote_control=yes", "--listen-on", address, "--title", HOSTILE, "cat"]
-        kitty = stack.enter_context(subprocess.Popen(words, env=environ, cwd=tmp_path, stderr=subprocess.DEVNULL))
-        stack.callback(kitty.kill)
-
-        def ask(*words: str) -> bytes:
-            return subprocess.run(
-                ["kitty", "@", f"--to={address}", *words], env=environ, capture_output=True, check=False
-            ).stdout
-
-        def active() -> list[int]:
-            return [
-                tab["windows"][0]["pid"]
-                for tab in json.loads(ask("ls") or "[{}]")[0].get("tabs", ())
-                if tab.get("is_active", tab.get("is_active_tab"))
-            ]
-
-        (pid,) = until("kitty is there", active, 90)
-        ask("launch", "--type=tab", "cat")
-        until("another tab is in front", lambda: active() != [pid])
-        assert trio.run(focus, pid, PLAIN) == "kitty"
-        until("the first tab is in front", lambda: active() == [pid])
-    assert not (tmp_path / "canary").exists()

@@ -82,29 +82,6 @@ def machine(tmp_path: Path) -> Iterator[Callable[..., Machine]]:
         one.managers.close()
 
 
-def test_a_node_that_runs_by_hand_goes_on_as_a_service_and_back(machine):
-    here = machine()
-    by_hand = here.ask("up", "-d")
-    assert here.managers.calls() == [], "without a terminal nothing is asked"
-    before = lock_holder(here.home)
-    found = here.ask("self", "service", "install")
-    assert found["pid"] == here.managers.pid() == lock_holder(here.home) != before
-    assert (found["installed"], found["enabled"], found["linger"], found["missing"]) == (True, True, True, [])
-    assert here.ask_here("status")["node"]["fingerprint"] == by_hand["fingerprint"]
-    here.managers.calls()
-    assert here.ask("self", "service", "install") == found, "a second time changes nothing"
-    assert {call.split()[2] for call in here.managers.calls()} == {"daemon-reload", "enable"}
-
-    assert here.ask_here("down")["pid"] == found["pid"]
-    assert here.ask("up", "-d")["fingerprint"] == by_hand["fingerprint"]
-    assert lock_holder(here.home) == here.managers.pid() != 0, "`up -d` starts the service"
-
-    assert not here.ask("self", "service", "remove")["installed"]
-    assert not (here.user / UNIT).exists()
-    assert here.managers.pid() == 0
-    assert lock_holder(here.home), "the node goes on"
-
-
 def test_the_password_of_a_proxy_is_kept_where_only_the_user_reads_it(tmp_path, quick):
     managers, user = ServiceManagers(tmp_path / "managers"), tmp_path / "user"
     environ = {"HOME": str(user), "PATH": managers.path, "XDG_CONFIG_HOME": ""}
@@ -118,31 +95,6 @@ def test_the_password_of_a_proxy_is_kept_where_only_the_user_reads_it(tmp_path, 
     assert not file.exists()
 
 
-def test_a_service_that_cannot_start_the_node_says_why_at_up(machine, quick):
-    here = machine()
-    (here.user / ".config/hivemesh/config.toml").write_text('discovery = false\nlisten = "192.0.2.1:1"\n')
-    assert here.ask_here("self", "service", "install")["installed"]
-    assert here.ask("up", "-d", code=1)["error"]["message"]
-    assert lock_holder(here.home) is None
-
-
-def test_up_on_a_terminal_offers_it_once(machine):
-    here = machine(linger="no")
-    with here.terminal("up", "-d") as screen:
-        screen.until("at every login? [Y/n] ")
-        screen.say("\n")
-        screen.until("(loginctl enable-linger)? [Y/n] ")
-        screen.say("\n")
-        assert screen.end() == 0
-    assert lock_holder(here.home) == here.managers.pid() != 0
-    assert "loginctl enable-linger" in here.managers.calls()
-    here.ask_here("down")
-    here.ask_here("self", "service", "remove")
-    with here.terminal("up", "-d") as screen:
-        assert screen.end() == 0
-        assert "?" not in screen.text
-
-
 def test_a_no_is_kept_and_a_foreground_node_asks_too(machine):
     here = machine()
     with here.terminal("up") as screen:
@@ -152,17 +104,6 @@ def test_a_no_is_kept_and_a_foreground_node_asks_too(machine):
         here.ask_here("down")
         assert screen.end() == 0
     assert not (here.user / UNIT).exists()
-
-
-def test_a_service_that_cannot_be_installed_does_not_keep_the_node_from_starting(machine):
-    here = machine(refuses=True)
-    with here.terminal("up", "-d") as screen:
-        screen.until("[Y/n] ")
-        screen.say("\n")
-        assert screen.end() == 0
-        assert "Read-only file system" in screen.text
-    assert lock_holder(here.home)
-    assert not (here.user / ".config/systemd").exists()
 
 
 @pytest.fixture

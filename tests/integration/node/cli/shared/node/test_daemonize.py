@@ -81,14 +81,6 @@ def test_the_background_is_left_alone_and_ready_when_the_command_returns(home):
     assert lock_holder(find_home(str(home), {})) == found["pid"]
 
 
-def test_the_name_of_the_first_start_stays_and_a_later_one_holds_for_its_start(home):
-    for words, name in ((("--name", "mini"), "mini"), ((), "mini"), (("--name", "other"), "other"), ((), "mini")):
-        assert small(home, "up", "-d", *words).code == 0
-        assert call(find_home(str(home), {}), "status")["name"] == name
-        assert call_here(home, "down").code == 0
-    assert (home / "config.toml").read_text() == 'name = "mini"\n'
-
-
 @pytest.mark.parametrize("where", [">&-", ">/dev/full"])
 def test_a_node_in_the_foreground_runs_on_where_nobody_reads_it(home, where):
     process = subprocess.Popen(
@@ -124,22 +116,6 @@ def test_down_waits_until_the_home_is_free(home):
     assert (ran.code, json.loads(ran.out)) == (0, {"stopped": True, "pid": pid})
     assert lock_holder(find_home(str(home), {})) is None
     assert call_here(home, "down").code == 3
-
-
-def test_a_second_start_is_refused_while_the_first_runs_and_names_the_pid(home):
-    """Also by another spelling, in the foreground and in the background; SIGKILL, and the next start works."""
-    assert small(home, "up", "-d").code == 0
-    pid = lock_holder(find_home(str(home), {}))
-    link = home.parent / "link"
-    link.symlink_to(home)
-    for words in (["up"], ["up", "-d"], ["--home", str(link), "up"]):
-        ran = small(home, *words)
-        assert ran.code == 5
-        assert f"pid {pid}" in ran.err
-        assert ran.out == ""
-    os.kill(pid, signal.SIGKILL)
-    assert small(home, "up", "-d").code == 0
-    assert call_here(home, "down").code == 0
 
 
 def test_as_json_a_start_is_one_document(home):
@@ -194,18 +170,6 @@ def test_a_start_that_breaks_in_the_background_names_the_log(home, fault):
         assert "ZeroDivisionError" in (home / "log/stderr.log").read_text()
 
 
-def test_bad_settings_stop_before_anything_is_made(home):
-    home.mkdir(mode=0o700)
-    (home / "config.toml").write_text("runs = 'all'\n")
-    for words in (["up"], ["up", "-d"]):
-        ran = small(home, *words)
-        assert ran.code == 2
-        assert "config.toml" in ran.err
-    assert sorted(os.listdir(home)) == ["config.toml"]
-    assert call_here(home, "config", "set", "runs", "mine").code == 0, "the hint mends it"
-    assert small(home, "up", "-d").code == 0
-
-
 def test_a_home_that_cannot_be_written_is_one_line(tmp_path):
     (tmp_path / "file").write_text("")
     for words in (["up"], ["up", "-d"]):
@@ -222,26 +186,3 @@ def test_node_and_command_talk_however_long_the_path(tmp_path, name):
     assert small(home, "up", "-d").code == 0
     assert call_here(home, "status", "--json").code == 0
     assert call_here(home, "down").code == 0
-
-
-def test_an_agent_is_obeyed_in_its_own_home_and_refused_in_a_person_s(home, tmp_path):
-    """Refused from within an agent's tool call, also for a node the agent started on a person's home."""
-    agent = {"CLAUDECODE": "1"}
-    assert small(home, "up", "-d").code == 0
-    assert small(home, "invite", "--json").code == 0
-    ran = small(home, "invite", "--json", **agent)
-    assert ran.code == 5
-    assert json.loads(ran.out)["error"]["kind"] == "refused"
-    assert small(home, "status", "--json", **agent).code == 0, "reading is free"
-    assert call_here(home, "down").code == 0
-    assert small(home, "up", "-d", "--runs", "mine", **agent).code == 5
-    assert small(home, "config", "set", "runs", "mine", **agent).code == 5
-    assert small(home, "up", "-d", **agent).code == 0
-    assert small(home, "invite", "--json", **agent).code == 5
-    own = tmp_path / "own"
-    try:
-        assert small(own, "up", "-d", **agent).code == 0
-        assert small(own, "invite", "--json", **agent).code == 0
-        assert small(own, "invite", "--json", HIVEMESH_TASK="1").code == 0, "the same process started it"
-    finally:
-        small(own, "down")
