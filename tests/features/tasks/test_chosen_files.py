@@ -180,3 +180,14 @@ def test_a_no_while_the_worker_is_away_deletes_its_copy_once_it_is_back(person: 
     mini.up("--runs", "mine", listen=mini.facts["listen"][0])
     until("it is back", lambda: laptop.sees(mini))
     until("the copy is gone", lambda: not has_trace(mini, "Narwhal8Horn"))
+
+
+def test_a_delegate_asks_for_many_builds_by_pattern_and_sends_none_with_a_withheld_value(person: Person):
+    top = person.project("mono", {f"packages/{name}/a.ts": "" for name in "abcdf"}, "dist .env out")
+    builds = {"out/a.js": "out", **{f"packages/{name}/dist/a.js": name for name in "abcd"}}
+    write(top, builds | {".env": "VITE_MAPS_KEY=Orca5Fin\n", "packages/f/dist/a.js": "key='Orca5Fin'"})
+    files, prompt, _ = agents_view(person, top)
+    [question] = builds_questions(person)
+    assert ("packages/**/dist/" in question, "out/" in question) == (True, True)
+    assert files == list(builds)
+    assert "were not sent: packages/f/dist/. A failure may come from that" in prompt

@@ -62,3 +62,8 @@ def test_a_file_that_was_changed_between_runs_is_saved_and_reset(person: Person,
     ran = person.sh(top, "cat data/deep/b")
     assert (ran.out, "changed between runs are reset: data/deep/b" in ran.err) == ("walrus-b", True)
     assert "by hand" in saved(person)
+
+
+def test_the_sent_files_leave_before_a_run_without_them_and_are_never_saved_as_output(person: Person, top: Path):
+    assert person.files(top, "--no-ignored", "--fresh") == set()
+    assert saved(person).isdisjoint(DATA.values())

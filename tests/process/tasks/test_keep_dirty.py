@@ -199,3 +199,8 @@ def test_an_agents_setup_cannot_change_the_repository_of_a_submodule(laptop: Nod
     laptop.run("delegate", "mini", "--keep-dirty", "--yes", "--agent", "claude", prompt, cwd=shop)
     laptop.run("apply", newest(laptop), cwd=shop)
     assert (shop / "seen").read_text() == "v7\n"
+
+
+def test_a_branch_that_is_behind_its_upstream_keeps_its_changes_and_a_note_says_what_differs(laptop: Node, shop: Path):
+    here(shop, "git reset --hard v1; git commit --allow-empty -m mine; " + EDITS[2], "a", "staged")
+    assert "origin/main there lacks" in compare(laptop, shop, script=CHANGES)

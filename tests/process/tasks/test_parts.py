@@ -10,6 +10,7 @@ from typing import Any
 
 import pytest
 
+from tests.process.base.test_odd_systems import after
 from tests.process.nodes import Node, open_network, repository, until
 
 SPLIT = ("--split", "--parts")
@@ -135,3 +136,20 @@ def test_a_late_machine_helps_and_its_death_between_two_parts_loses_none(fleet: 
     assert sorted(" ".join(line.split()) for line in ran.out.splitlines()) == sorted(f"{part} | one" for part in parts)
     until("tower is back", lambda: laptop.sees(tower), 60)
     assert len(tasks_of(tower, top)) == 1
+
+
+def test_a_machine_killed_during_a_part_makes_the_run_red_and_the_part_is_not_repeated(fleet: list[Node]) -> None:
+    laptop, mini, tower = fleet
+    laptop.end()
+    patience = after("from node.tasks.several import dispatcher; dispatcher.SILENT_S_MAX = 5")
+    laptop.up("--runs", "mine", listen=laptop.facts["listen"][0], through=patience)
+    until("all are linked again", lambda: laptop.sees(mini, tower))
+    top = repository(laptop, "killed")
+    script = "echo $HIVEMESH_SHARD; test $HIVEMESH_SHARD != 2/3 || sleep 40"
+    command = laptop.begin("run", "mini,tower", *SPLIT, "3", "--", "sh", "-c", script, cwd=top)
+    until("all have printed", lambda: [task["output_bytes"] for task in tasks_of(laptop, top)] == [4] * 3, 60)
+    tower.kill()
+    ran = laptop.finish(command, code=125, timeout_s=120)
+    assert outputs(ran.out) == ["1/3", "2/3", "3/3"]
+    assert "part 2/3 on tower: unreachable, may still run" in ran.err
+    assert ran.err.endswith("missing: part 2 of 3\n")

@@ -10,7 +10,7 @@ from pathlib import Path
 
 import pytest
 
-from tests.process.nodes import Node, open_network, until
+from tests.process.nodes import Node, open_network, repository, until
 
 
 @pytest.fixture(scope="module")
@@ -61,6 +61,37 @@ def test_another_person_runs_what_a_line_allows_and_nothing_without_one(
     assert "policy" in bens.ask("config", "reload")["applied"]
     bens.ask("config", "remove", "policy", line.replace("ask ", "allow ") + " timeout=1m")
     assert "no line of its policy allows this task" in laptop.run(*look, code=125).err
+
+
+def test_one_yes_holds_for_the_next_and_a_lent_value_is_seen_by_nobody(people: tuple[Node, Node]) -> None:
+    """What was allowed once runs again, another project still asks, and no file, log or
+    screen holds the value.
+    """
+    laptop, bens = people
+    secret = "canary" + "-5b1e8f0c7d3a9642"
+    laptop.network.secrets.add(secret)
+    bens.ask("config", "add", "policy", "ask owner=" + laptop.ask("status")["node"]["owner"])
+    bens.ask("config", "add", "tasks.env", "A_TOKEN")
+    shop = repository(laptop)
+    words = ("run", "bens", "--yes", "--env", "A_TOKEN", "--", "sh", "-c", "cat a.txt; echo ${#A_TOKEN} $A_TOKEN")
+    command = laptop.begin(*words, cwd=shop, A_TOKEN=secret)
+    (item,) = until("Ben is asked", lambda: bens.ask("inbox"))
+    assert "ANOTHER PERSON" in item["what"]
+    assert "with its own A_TOKEN" in item["what"]
+    assert laptop.run("allow", item["id"], code=None).code in (2, 5)
+    line = bens.ask("allow", item["id"], "--always")["line"]
+    assert "project=shop agent=none sandbox=required network=on" in line
+    assert laptop.finish(command).out == f"one\n{len(secret)} ***\n"
+    assert laptop.run(*words, cwd=shop, A_TOKEN=secret).out == f"one\n{len(secret)} ***\n", "not asked about again"
+    other = laptop.begin("--json", "run", "bens", "--no-tree", "--", "true")
+    (item,) = until("Ben is asked about something else", lambda: bens.ask("inbox"))
+    bens.ask("deny", item["id"], "--reason", "only the shop")
+    assert (
+        json.loads(laptop.finish(other, code=125).out.splitlines()[-1])["detail"]
+        == "a person denied the task: only the shop"
+    )
+    for node in people:
+        assert secret.encode() not in node.bytes_at_rest()
 
 
 def test_both_people_learn_whose_task_was_stopped_where(people: tuple[Node, Node]) -> None:

@@ -120,3 +120,11 @@ def test_an_enter_typed_into_a_busy_program_answers_nothing(fleet: Fleet, tmp_pa
         window.type_until("\x15n\r", "got <")
         assert window.end() == 0
         assert b"got <n>" in window.shown
+
+
+def test_the_escape_leaves_the_command_and_cancels_it(fleet: Fleet):
+    with fleet.run('while read -r line; do echo "got $line"; done') as window:
+        window.type_until("\x15one\r", "got one")
+        assert window.end("\r~.") == 125
+        assert termios.tcgetattr(window.device) == window.modes
+    until("it is cancelled", lambda: fleet.laptop.ask("task", "list")[0]["state"] == "cancelled")

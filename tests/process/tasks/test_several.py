@@ -82,6 +82,17 @@ def test_nothing_starts_if_one_part_is_refused_here(fleet: list[Node]) -> None:
     assert len(tasks_of(laptop, top)) == 1
 
 
+def test_a_save_runs_again_but_a_new_secret_does_not_go(fleet: list[Node]) -> None:
+    top = repository(fleet[0], "saves")
+    with watching(fleet[0], top, "mini", "--", "cat", "a.txt") as watch:
+        assert (watch.next("data"), watch.next("state")) == ("one\n", "done")
+        (top.parent / "next").write_text("two\n")
+        (top.parent / "next").replace(top / "a.txt")
+        assert (watch.next("changed"), watch.next("data"), watch.next("state")) == (["a.txt"], "two\n", "done")
+        (top / ".env").write_text("A=1\n")
+        assert watch.next("error")["reason"] == "untracked"
+
+
 def test_a_server_keeps_its_address_and_workspace_and_ends_with_the_command(fleet: list[Node]) -> None:
     laptop, mini, _ = fleet
     mini.ask("config", "set", "tasks.sandbox", "auto")

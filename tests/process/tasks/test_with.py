@@ -100,3 +100,21 @@ def test_a_path_that_cannot_be_sent_is_refused_with_its_cause(fleet: Fleet):
         ran = fleet.laptop.run("run", "mini", "--with", *options.split(), "--", "echo", cwd=top, code=None)
         assert (ran.out, cause in ran.err) == ("", True), ran.err
     assert "home folder" in fleet.laptop.run("run", "mini", "--with", ".", "--", "echo", code=None).err
+
+
+def test_a_folder_without_git_goes_without_its_environment_and_gets_its_result(fleet: Fleet):
+    top = fleet.laptop.user / "plain"
+    write(top, {"a": "1", ".venv/mine": ""})
+    before = sorted(top.rglob("*"))
+    task = fleet.sh(top, "cat a; test ! -e .venv; printf 3 >a", "-d --yes --with .").out.strip()
+    assert fleet.laptop.run("logs", "--follow", task).out == "1"
+    assert sorted(top.rglob("*")) == before
+    assert "not in a git repository" in fleet.laptop.run("apply", task, "--branch", "b", cwd=top, code=2).err
+    fleet.laptop.run("apply", task, "--yes", cwd=top)
+    assert (top / "a").read_text() == "3"
+
+
+def test_a_sibling_meets_no_part_of_the_tasks_folder(fleet: Fleet):
+    top = fleet.project("names", {"a": "", "../home/own": "1"})
+    assert fleet.sh(top, "cat ../home/own; test ! -e ~/own", "--with ../home").out == "1"
+    assert "../home cannot lie beside" in fleet.sh(top, "true", "--as-me --with ../home", code=125).err

@@ -51,3 +51,14 @@ async def test_eviction_age_a_crash_and_a_purge_lose_none(tmp_path: Path, monkey
     for one in list_only_copies(home, [home.repos_dir]):
         rescue_one(home, one, place / one.name)
     assert [one.read_text() for one in place.glob("*/files/**/*") if one.is_file()] == ["c"]
+
+
+async def test_of_repeated_artifacts_only_those_that_the_requester_has_are_dropped(tmp_path: Path):
+    folder = make(tmp_path / "shop", FILES)
+    async with pair(tmp_path, sandbox="off") as two:
+        await warm(two, folder, leave("only"))
+        for text in "123":
+            await warm(two, folder, leave(text), artifacts=("out",))
+            await until(lambda: all((one / "fetched").exists() for one in two.mini.folder.glob("tasks/*")))
+        saved = [*copies(two).values(), *copies(two, is_older=True).values()]
+        assert sorted(text for files in saved for text in files.values()) == ["2", "only"]
