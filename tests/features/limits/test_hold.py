@@ -98,6 +98,12 @@ def test_a_machine_that_got_a_no_reads_no_session(fleet: list[Node]):
     session = until("a session", lambda: [row["session"] for row in ask(laptop, "fleet", all=True)])[0]
     for words in (("session", "show", session, "--turns"), ("diff", session)):
         assert "is not trusted there" in laptop.run(*words, code=5).err
+
+
+@pytest.mark.usefixtures("distrusted")
+def test_a_view_and_a_search_name_the_machine_that_refuses(fleet: list[Node]):
+    laptop = fleet[0]
+    session = until("a session", lambda: [row["session"] for row in ask(laptop, "fleet", all=True)])[0]
     assert "is not trusted there" in laptop.run("session", "show", session).err
     found = laptop.ask("session", "search", "the")
     assert (found["hits"], [one["reason"] for one in found["partial"]]) == ([], ["refused"])

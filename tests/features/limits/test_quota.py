@@ -23,7 +23,9 @@ AGENT = """#!/bin/sh
 prompt=$(cat)
 cat {folder}/output
 case $prompt in *please-wait*) while [ -e {folder}/wait ]; do sleep 0.05; done;; esac
-case $prompt in *please-fail*) echo '{{"type":"result","subtype":"success","is_error":true,"result":"No."}}'; exit 1;; esac
+case $prompt in *please-fail*)
+    echo '{{"type":"result","subtype":"success","is_error":true,"result":"No."}}'; exit 1;;
+esac
 echo '{{"type":"result","subtype":"success","result":"done"}}'
 """
 HOUR_S = 3_600

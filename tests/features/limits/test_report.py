@@ -144,6 +144,9 @@ def test_the_report_tells_of_all_machines_and_names_the_unheard(night):
         'the end of its message: "…the tests pass."',
         *(f"on laptop, type there: hivemesh {verb} {done['task'][:12]}" for verb in ("show", "diff", "apply")),
     ]
+    waits = [{"name": "mini", "task": None, "session": "s", "command": "make deploy", "what": "a command"}]
+    lines = list(report_lines(report | {"waits": waits}, None))
+    assert lines[2:5] == ["Waits for you (1)", "  mini  s  make deploy", "    hivemesh inbox"]
     laptop.run(*done["apply"].split()[1:], cwd=shop)
     assert (shop / "made.txt").exists()
     assert [row["apply"] for row in heard(mini, since_ms=0)["done"]] == [None]

@@ -11,6 +11,7 @@ from trio.testing import MockClock
 
 from mesh.base.clock import Now
 from node.base.agents.catalog import GATE
+from node.base.agents.transcript import Kind
 from node.base.operations.caller import ProcessKey
 from node.base.storage.checksummed import read_object
 from node.hooks.event import HookEvent
@@ -320,3 +321,33 @@ async def test_a_session_in_a_server_is_called_ended_only_once_its_turn_and_comm
     said = await acts.end(ANA, "a limit")
     acts.turns.interrupt.assert_awaited_once_with("claude", "ana", ends_commands=True)
     assert said == ("ended" if obeys else "stopped, but not ended: its agent's server did not end the turn")
+
+
+@pytest.mark.usefixtures("empty_box")
+async def test_of_a_session_in_a_server_only_the_window_is_signalled(
+    acts: Acts, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    signalled = []
+    monkeypatch.setattr(act_on_sessions, "send_signal", lambda pid, _: signalled.append(pid))
+    monkeypatch.setattr(act_on_sessions, "find_agent_process", lambda _, __, pids: [ProcessKey(pids[0], 0)])
+    acts.host.terminals.running = lambda _: None
+    acts.watcher.process_of = lambda *_: SimpleNamespace(pid=7, served=True)
+    windows = {("claude", "ben"): 8, ("claude", "ana"): 9}
+    acts.watcher.running = lambda: [SimpleNamespace(key=key, terminal_pid=pid) for key, pid in windows.items()]
+    assert (await acts.end(ANA, "a limit"), signalled) == ("ended", [9])
+
+
+@pytest.mark.parametrize("case", ["goal", "interrupted", "ended by itself", "idle"])
+async def test_a_turn_or_goal_that_a_limit_has_cut_still_waits_when_the_limit_merely_ends(
+    desk: Desk, case: str
+) -> None:
+    limits = Limits(desk, "limit usd=5 per=session then=pause")
+    turns, event = limits.budgets.acts.turns, Kind.INTERRUPTED if case in ("interrupted", "idle") else None
+    turns.has_paused_goal, turns.can_interrupt = lambda _: case == "goal", lambda *_: True
+    limits.watcher.running = lambda: [SimpleNamespace(key=ANA[:2], in_turn=case not in ("goal", "idle"))]
+    limits.watcher.evidence = lambda *_: SimpleNamespace(seen=SimpleNamespace(turn_ms=0, event=event))
+    await limits.look()
+    limits.used = Used(1)
+    await limits.look()
+    assert (limits.budgets.stopped.of(ANA[:2]) is not None) == (case in ("goal", "interrupted"))
+    assert await limits.budgets.stopped.take_yes(ANA[:2]) is None

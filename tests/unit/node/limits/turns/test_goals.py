@@ -2,12 +2,15 @@
 
 from __future__ import annotations
 
+from contextlib import nullcontext
+from pathlib import Path
 from types import SimpleNamespace
 
 import pytest
 import trio
 from trio.testing import wait_all_tasks_blocked
 
+from node.base.agents.formats import sessions_of
 from node.limits.turns.service import Turns
 from tests.fakes.desks import Desk, returning
 
@@ -60,3 +63,21 @@ async def test_a_node_that_starts_pauses_the_goal_of_a_paused_session_and_then_e
         nursery.cancel_scope.cancel()
     assert orders == [("goal", "ana"), ("turn", "ana")]
     assert turns.has_paused_goal(("codex", "ana"))
+
+
+@pytest.mark.parametrize("ends_commands", [False, True])
+async def test_codex_ends_the_commands_of_a_session_and_its_helpers_only_on_request(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, ends_commands: bool
+) -> None:
+    sessions, cleaned = {"ours": "ours", "helper": "ours", "theirs": "theirs"}, []
+
+    async def ask(method: str, params: dict) -> dict:
+        if method == "thread/backgroundTerminals/clean":
+            cleaned.append(params["threadId"])
+        if method == "thread/read":
+            return {"thread": {"sessionId": sessions[params["threadId"]], "status": {"type": "idle"}}}
+        return {"data": list(sessions)}
+
+    monkeypatch.setattr("node.base.agents.codex.interrupt.open_requests", lambda _: nullcontext(ask))
+    await sessions_of("codex").interrupt(tmp_path, "ours", ends_commands=ends_commands)
+    assert cleaned == ["ours", "helper"] * ends_commands
