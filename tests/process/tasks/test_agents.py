@@ -119,6 +119,35 @@ def test_the_prompt_of_a_task_attaches_no_denied_file(scene: Scene):
     assert not scene.models.heard("text of the denied file")
 
 
+@pytest.mark.parametrize(("agent", "options"), [pytest.param("claude", ("--keep-dirty",), marks=needs("claude"))])
+def test_no_command_reads_a_denied_file_and_git_works_all_the_same(scene: Scene, agent: str, options: tuple[str, ...]):
+    if scene.mini.ask("status")["sandbox"] == "none":
+        pytest.skip("no sandbox can be made here")
+    name = f"hidden-{agent}-{len(options)}"
+    shop = repository(scene.laptop, name)
+    rules = "deny path=Config/prod.yml\ndeny path=draft.txt\ndeny path=many/\ndeny path=open.txt tool=Edit\n"
+    settings = {"permissions": {"deny": ["Read(*.pem)", "Read(!sample.pem)"]}}
+    files = {".hivemesh/rules": rules, ".claude/settings.json": json.dumps(settings), "draft.txt": ""}
+    files |= dict.fromkeys(["config/prod.yml", "open.txt", "a.pem", "sample.pem"], "")
+    files |= {f"many/{number}": "" for number in range(501 * len(options))}
+    for path, text in files.items():
+        (shop / path).parent.mkdir(exist_ok=True)
+        (shop / path).write_text(text or f"canary {name} in {path}\n")
+    git(scene.laptop, shop, "add", "--", ".", ":!draft.txt")
+    git(scene.laptop, shop, "commit", "-qm", "files")
+    steps = 'DO grep -r canary . "$(git rev-parse --git-dir)"/../tree; git grep canary\n'
+    steps += "DO echo more >>a.txt; git add -A && git -c user.name=a -c user.email=a@example.com commit -qm work "
+    steps += "&& echo committed-$((6 * 7))-" + name
+    allowed = ("--allow", "Bash") if agent == "claude" else ()
+    done = scene.laptop.run("delegate", "mini", "--agent", agent, *allowed, *options, steps, cwd=shop)
+    read = {path for path in files if scene.models.heard(f"canary {name} in {path}")}
+    assert read == {"open.txt", "sample.pem", "a.pem"}, "a Read denial binds no program"
+    assert scene.models.heard(f"committed-42-{name}")
+    assert "hidden from the agent's commands, though git has the committed version: " in done.err
+    task = scene.laptop.ask("task", "list")[0]["task"]
+    assert re.findall(r"(?m)^diff --git a/(\S+)", scene.laptop.run("diff", task, cwd=shop).out) == ["a.txt"]
+
+
 @needs("codex")
 @pytest.mark.parametrize("trusts", [True, False])
 def test_an_untested_codex_works_only_if_it_trusts_the_hook(scene: Scene, tmp_path: Path, trusts: bool):

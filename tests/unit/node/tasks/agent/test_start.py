@@ -233,19 +233,6 @@ def test_an_agent_that_has_lost_its_program_or_login_gets_nothing(worker: Worker
     assert files_in(worker.folder(task) / "home") == {}
 
 
-async def test_a_folder_with_too_many_denied_files_is_hidden_whole(worker: Worker, monkeypatch: pytest.MonkeyPatch):
-    monkeypatch.setattr("node.tasks.agent.denied_files.HIDDEN_MAX", 2)
-    worker.use_sandbox()
-    worker.set(rules=("deny path=keys/",))
-    task = worker.task(files=dict.fromkeys(["keys/1", "keys/2", "keys/3", "a.txt"], "text"), agent=CLAUDE)
-    folder = worker.folder(task)
-    words = ["--git-dir", f"{folder}/repo", "--work-tree", ".", "read-tree", "-u", "--reset", task.spec.tree]
-    await worker.context.isolated_git.run(words, cwd=folder / "tree")
-    await record_denied_files(worker.context, task)
-    [cover] = [bind for bind in start(worker, task).binds if bind.is_cover and f"{folder}/tree/" in bind.target]
-    assert (cover.target, os.listdir(cover.source)) == (f"{folder}/tree/keys", [])
-
-
 async def test_session_files_over_the_limit_are_named(worker: Worker, monkeypatch: pytest.MonkeyPatch):
     monkeypatch.setattr("node.tasks.agent.conversations.CONVERSATION_BYTES_MAX", 5_000)
     task = worker.task(agent=CLAUDE)
