@@ -2,15 +2,19 @@
 
 from __future__ import annotations
 
+import json
 import time
 import uuid
 from collections.abc import Iterator
 
 import pytest
 
+from node.base.home.paths import control_address, find_home
+from node.hooks.client import NodeClient
+from node.hooks.protocol import hooks_address
 from tests.fakes.transcripts import Claude
 from tests.features.fleet import open_network
-from tests.process.nodes import Network, Node, repository, until
+from tests.process.nodes import NEAR_S, Network, Node, repository, until
 from tests.process.prompts import Session, answer, decisions, name_answerers, proposals, reply, verb
 
 ALLOWED = {"behavior": "allow"}
@@ -167,3 +171,56 @@ def test_a_yes_against_the_advice_asks_for_one_more_and_a_failing_linter_for_non
     (item,) = until("a line is proposed", lambda: proposals(laptop, "mill"))
     assert item["command"] == 'allow command="make lint" plain=yes project=mill'
     laptop.run("deny", item["id"])
+
+
+def test_many_automatic_yeses_change_no_confidence(nodes: list[Node]) -> None:
+    def belief() -> object:
+        rows = [row for row in verb(laptop, "hive.lessons") if row["scope"] == "project:many"]
+        lessons = [(row["positive"], row["negative"]) for row in rows if row["category"] in ("permission", "accuracy")]
+        found = laptop.ask("rule", "test", "Bash", "make lint", cwd=session.cwd)
+        return lessons, found["confidence"], found["because"]
+
+    session = Session(laptop := nodes[0], repository(laptop, "many"))
+    write_yeses(session, "make lint", 10, failed=True)
+    answer(laptop, until("a line is proposed", lambda: proposals(laptop, "many"))[0], "allow")
+    before = belief()
+    assert reply(session.prompt(command="make lint")) == ALLOWED
+    # Saves the start of each further hook.
+    client = NodeClient(hooks_address(control_address(find_home(str(laptop.home), {}))))
+    call = {
+        "agent": "claude",
+        "session": session.id,
+        "cwd": str(session.cwd),
+        "tool": "Bash",
+        "tool_input": {"command": "make lint"},
+    }
+    for number in range(19):
+        report = call | {"call_id": str(number), "decision": {"verdict": "none", "project": "many", "tool": "Bash"}}
+        assert client.ask(report | {"name": "PermissionRequest"}, taken_s=NEAR_S, wait_s=NEAR_S)["verdict"] == "allow"
+        client.tell(report | {"name": "PostToolUse"})
+    write_yeses(session, "make lint", 20, "hook")
+    assert belief() == before
+
+
+@pytest.mark.parametrize("end", ["PostToolUseFailure", "Stop"])
+def test_a_yes_in_the_inbox_counts_however_its_call_ends(nodes: list[Node], end: str) -> None:
+    session = Session(laptop := nodes[0], repository(laptop, project := end.lower()))
+    write_yeses(session, "make lint", 8)
+    for _ in range(2):
+        assert not proposals(laptop, project)
+        reply(session.hook("PreToolUse", command="make lint"))
+        by_hand(session, "make lint")
+        reply(session.hook(end, command="make lint"))
+    (item,) = until("a line is proposed", lambda: proposals(laptop, project))
+    assert "10 times in a row" in str(item["advice"])
+    answer(laptop, item, "deny")
+
+
+def test_codex_gets_advice_as_a_message_for_the_person_and_not_for_its_model(nodes: list[Node]) -> None:
+    session = Session(tower := nodes[1], repository(tower, "advised"), "codex")
+    write_noes(session, "make deploy", 1)
+    verb(tower, "config.set", key="sessions.codex_wait_s", value="1")
+    said = json.loads(session.prompt(command="make deploy").communicate(timeout=NEAR_S)[0])
+    assert list(said) == ["systemMessage"]
+    assert "HiveMesh advises deny: you denied this" in said["systemMessage"]
+    reply(session.hook("SessionEnd"))

@@ -13,7 +13,7 @@ from tests.process.nodes import repository
 from tests.process.prompts import answer
 
 
-def test_a_proposal_is_shown_text_first_until_replaced_and_an_unknown_project_gets_a_warning(tmp_path: Path) -> None:
+def test_a_proposal_is_shown_text_first_until_replaced(tmp_path: Path) -> None:
     with open_fleet(tmp_path) as fleet:
         laptop, mini = fleet.nodes
         item = proposed(laptop, mini)
@@ -27,9 +27,6 @@ def test_a_proposal_is_shown_text_first_until_replaced_and_an_unknown_project_ge
             assert [first in out for out in lists] == [False, True, True]
         assert "proposed" not in laptop.run("lesson", "add").err
 
-        assert "warning" not in laptop.run("lesson", "add", "Use tabs.", "--project", "shop").err
-        assert "project shpo" in laptop.run("lesson", "add", "Use tabs.", "--project", "shpo").err
-
 
 def test_a_lesson_in_a_project_is_for_that_one_unless_you_widen_it(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
@@ -39,6 +36,8 @@ def test_a_lesson_in_a_project_is_for_that_one_unless_you_widen_it(
         monkeypatch.chdir(repository(laptop, "shop"))
         for options, scope in (((), "project:shop"), (("--yes",), "project:shop"), (("--all-projects",), "global")):
             assert f"lesson ({scope})" in call_here(laptop.home, "lesson", "add", "Use tabs.", *options).out
+        assert "warning" not in laptop.run("lesson", "add", "Use tabs.", "--project", "shop").err
+        assert "project shpo" in laptop.run("lesson", "add", "Use tabs.", "--project", "shpo").err
         monkeypatch.setattr(Console, "may_ask", lambda _: True)
         for line, scope in (("\n", "project:shop"), ("n\n", "global")):
             monkeypatch.setattr(Console, "read_answer", lambda *_, line=line: line)

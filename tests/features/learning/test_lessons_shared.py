@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import json
 from collections.abc import Iterator
 from pathlib import Path
 from typing import Any
@@ -91,14 +92,23 @@ def test_the_preview_is_what_arrives_and_a_file_brings_only_suggestions(network:
     assert b"canary-wide" not in desk.bytes_at_rest()
 
 
-def test_the_preview_names_the_own_machines_whose_lessons_it_leaves_out(network: Network) -> None:
+def test_lessons_outlast_new_keys_and_a_restart_and_end_with_an_expulsion(network: Network) -> None:
     laptop, desk = two_people(network)
-    assert laptop.run("lesson", "share", "list").err == ""
-    network.pair(laptop, mini := network.node("mini").up())
-    lesson = teach(laptop, "first")
-    op(laptop, "hive.share", project=PROJECT, person="ben")
-    wait_for(desk, lesson)
-    listed = mini.run("lesson", "share", "list")
-    assert "To other people: nothing from this machine" in listed.out
-    assert listed.err.split()[-3:] == ["command", "on", "laptop"]
-    assert [one["name"] for one in op(laptop, "hive.preview")["other_machines"]] == ["mini"]
+    anas, bens = teach(laptop, "ana"), teach(desk, "ben")
+    op(laptop, "hive.share", lesson=anas, person="ben")
+    op(desk, "hive.share", lesson=bens, person=desk.peer(laptop)["owner"])
+    wait_for(desk, anas, bens)
+    laptop.run("machine", "key", "rotate", "--yes")
+    until("it runs again", lambda: laptop.run("status", code=None).code == 0)
+    content = json.loads(desk.run("lesson", "export").out)
+    content["lessons"][0]["pattern"] = "make imported"
+    desk.run("lesson", "import", "-", stdin=json.dumps(content))
+    desk.end()
+    desk.up()
+    until("it has all three", lambda: [row["negative"] for row in op(desk, "hive.lessons")] == [1] * 3)
+    assert desk.ask("lesson", "import", "--clear") == {"removed": 1}
+    wait_for(laptop, anas, bens)
+    until("they are linked", lambda: laptop.sees(desk))
+    laptop.run("machine", "remove", "desk", "--yes")
+    wait_for(laptop, anas)
+    wait_for(desk, bens)

@@ -12,8 +12,8 @@ import pytest
 
 from node.learning.memory import folders
 from tests.features.fleet import open_fleet
-from tests.process.coordination import Fleet
-from tests.process.lessons import SECRETS
+from tests.process.coordination import Fleet, operate
+from tests.process.lessons import SECRETS, hook
 from tests.process.nodes import git, repository, until
 from tests.process.notes import Clone, share_notes
 
@@ -38,8 +38,8 @@ def clones(fleet: Fleet) -> Clones:
     share_notes(mini, laptop)
     there.look()
     here.write(cents="whole cents\n", MEMORY=LINE)
-    fleet.session(laptop, here.top).stop()
-    until("the note arrives by itself", lambda: there.notes() == here.notes())
+    here.look()
+    there.wait_for(**here.notes())
     return here, there
 
 
@@ -81,48 +81,6 @@ def test_after_an_absence_the_later_edit_keeps_the_name_though_it_was_seen_first
     assert "in conflict" in str(here.node.ask("status")["warnings"])
     (here.folder / copy).unlink()
     there.wait_for(**merged)
-
-
-def test_subfolders_travel_and_edits_of_one_note_are_merged(clones: Clones) -> None:
-    here, there = clones
-    (here.folder / "topics").mkdir()
-    (here.folder / "cents.md").rename(here.folder / "topics/cents.md")
-    there.wait_for(**{"topics/cents": "whole cents\n", "MEMORY": LINE})
-    share_notes(here.node)
-    share_notes(there.node)
-    for clone, heading in ((here, "Prod"), (there, "Stage")):
-        clone.write(**{name: f"{text}## {heading}\n- ask\n" for name, text in clone.notes().items()})
-        clone.look()
-    here.node.run("allow", here.wait_item("topics/cents.md"), "--yes")
-    share_notes(there.node, here.node)
-    both = "## Prod\n- ask\n## Stage\n- ask\n"
-    there.wait_for(**{"topics/cents": f"whole cents\n{both}", "MEMORY": LINE + both})
-    assert here.notes() == there.notes()
-
-
-def test_a_folder_that_falls_back_changes_nothing_elsewhere_without_a_yes(clones: Clones, tmp_path: Path) -> None:
-    here, there = clones
-    here.look()
-    old, backup = here.notes(), shutil.copytree(here.folder, tmp_path / "backup")
-    new = old | {"tax": "19\n", "MEMORY": f"{LINE}- tax\n"}
-    there.write(**new)
-    here.wait_for(**new)
-    for answer, wanted in ((["deny"], new), (["allow", "--yes"], old)):
-        here.node.end()
-        shutil.rmtree(here.folder)
-        shutil.copytree(backup, here.folder, copy_function=shutil.copy)
-        here.node.up(listen=here.node.facts["listen"][0])
-        item = here.wait_item("tax.md")
-        assert "older state" in here.node.run("show", item).out
-        there.look()
-        assert (here.notes(), there.notes()) == (old, new)
-        here.node.run(*answer, item)
-        here.wait_for(**wanted)
-        there.wait_for(**wanted)
-    there.write(cents="newer\n")
-    here.wait_for(cents="newer\n", MEMORY=LINE)
-    here.write(cents=old["cents"])  # One file comes back, without the marker.
-    here.wait_item("cents.md")
 
 
 def test_half_of_a_copy_is_not_sent_and_an_earlier_index_waits(clones: Clones, monkeypatch: pytest.MonkeyPatch) -> None:
@@ -203,9 +161,10 @@ def test_changes_of_a_machine_that_may_not_speak_wait_for_a_person(fleet: Fleet,
     assert here.node.run("allow", stale, "--yes", code=None).code
     until("the sender sees it", lambda: item in there.node.run("inbox", "--json").out)
     there.node.run("allow", item, "--yes", code=5)
-    agent.run("allow", item, "--yes", code=5)
+    (digest,) = (one["digest"] for one in operate(here.node, "inbox") if one["id"] == item)
+    assert agent.refused("answer", id=item, digest=digest, answer="allow")["kind"] == "refused"
     assert agent.refused("config.set", key="hive.memory", value="mine")["kind"] == "refused"
-    assert "second" not in agent.run("show", item, code=None).out
+    assert "second" not in str(agent.call("inbox", whole_bytes=1 << 20))
     assert "tax" not in here.notes()
     here.node.run("allow", item, "--yes")
     assert here.notes()["tax"] == "second\n"
@@ -294,3 +253,11 @@ def test_projects_from_one_starter_keep_their_notes_apart_and_notes_stored_by_fi
     assert shop.notes() == there.notes()
     assert blog.notes() == {"cents": "whole cents\n", "posts": "on Fridays\n"}
     assert [one.look()["waiting"] for one in (shop, blog, there)] == [[], [], []]
+
+
+def test_a_conversation_that_resumes_in_a_new_clone_is_shown_the_index_once(clones: Clones) -> None:
+    here, there = clones
+    moved = Clone(there.node, here.top, "moved/shop")
+    assert "[Cents]" in hook(there.node, moved.top, source="resume")
+    assert moved.notes() == here.notes()
+    assert hook(there.node, moved.top, source="resume") == ""

@@ -177,8 +177,8 @@ def test_crafted_trees_are_counted_or_refused(tmp_path):
 
 
 def test_more_headings_than_an_index_takes_and_deep_nesting_cost_only_their_files(tmp_path, monkeypatch):
-    monkeypatch.setattr(build, "SPANS_MAX", 20_000)
-    headings = {"a.md": "# ab\n" * 25_000}
+    monkeypatch.setattr(build, "SPANS_MAX", 4_000)
+    headings = {"a.md": "# ab\n" * 5_000}
     nested = {
         f"deep.{kind}": "([{<\n" * (100_000 if kind == "py" else 5_000)
         for kind in ("py", "rs", "go", "ts", "cpp", "java", "md", "rst", "adoc", "txt")
@@ -186,5 +186,5 @@ def test_more_headings_than_an_index_takes_and_deep_nesting_cost_only_their_file
     commit(tmp_path / "r", {**headings, **nested, "z.md": "# Cleaning\n\nUse vinegar.\n"})
     report = index_repository(tmp_path / "r", "p", tmp_path / "index")
     assert report.files_total == 12
-    assert report.spans < 20_000
+    assert report.spans < 4_000
     assert search(report.path, "vinegar")[0].path == "z.md"

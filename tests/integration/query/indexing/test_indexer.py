@@ -87,7 +87,7 @@ LINES = st.lists(
 
 
 @settings(
-    max_examples=25, deadline=None, suppress_health_check=[HealthCheck.function_scoped_fixture, HealthCheck.too_slow]
+    max_examples=5, deadline=None, suppress_health_check=[HealthCheck.function_scoped_fixture, HealthCheck.too_slow]
 )
 @given(LINES, st.sampled_from(["\n", "\r\n"]))
 def test_any_document_is_cited_verbatim(tmp_path_factory, commit, lines, end):

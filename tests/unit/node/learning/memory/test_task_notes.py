@@ -1,4 +1,4 @@
-"""A task's changes to its memory, when too many wait for an answer."""
+"""The copy of the notes that a task or a terminal gets, and its changes to them."""
 
 from __future__ import annotations
 
@@ -36,3 +36,31 @@ def test_a_change_that_cannot_wait_is_saved_for_undo(tmp_path: Path, monkeypatch
     assert [path.read_text() for path in Path(copy.folder).rglob("cents.md")] == ["In whole cents.\n"]
     assert f"hivemesh undo {copy.id}" in told[0]
     assert ("its note 'key " in told[0], SHAPES[0] in told[0]) == (True, False)
+
+
+@pytest.mark.parametrize("agent", ["claude", "codex"])
+def test_a_terminal_in_a_sandbox_has_the_notes_and_its_changes_wait(tmp_path: Path, agent: str):
+    folder, shop = tmp_path / "task", NotedRepository("o0123456789ab", "", "shop")
+    author = merge.Author("mini", 1, bytes(16))
+    context: Any = SimpleNamespace(folder_of=lambda key: folder, has_mounts=False)
+    terminal = SimpleNamespace(sandboxed=True, agent=agent)
+    task: Any = SimpleNamespace(
+        key=SimpleNamespace(task=bytes(16), attempt=1),
+        text_id="abcdefgh",
+        terminal=terminal,
+        spec=SimpleNamespace(agent=None, terminal=terminal),
+    )
+    with closing(Database(tmp_path / "memory.db", store.SCHEMA, durable=False)) as database:
+        books = notebooks.Notebooks(database, [], lambda: author)
+        written = {"MEMORY.md": ("- [Pelicans](cents.md)\n", 1)}
+        books.take(shop, merge.record_edits(merge.Notes(), {}, written, author)[0])
+        notes = TaskNotes(context, books, context)
+        # Claude Code reads the folder itself.
+        assert ("[Pelicans]" in notes._copy(task, shop)) == (agent == "codex")
+        [index] = folder.rglob("MEMORY.md")
+        assert index.read_text() == "- [Pelicans](cents.md)\n"
+        (index.parent / "boxed.md").write_text("Ocelots.\n")
+        notes._collect(task)
+        assert len(books.waiting()) == 1
+        assert list(merge.layout_of(books.read(store.notes, shop.key))) == ["MEMORY.md"]
+        assert (folder / GIVEN_NOTES).exists(), "a terminal that starts again keeps its copy"
