@@ -84,26 +84,6 @@ def in_prompt(node: Node, project: str, *texts: str) -> list[str]:
     return [text for text in texts if text in prompt]
 
 
-def write_leaky_session(node: Node, cwd: Path) -> None:
-    """Write a transcript with failures, answers and a correction, which has secrets in all of them."""
-    session = Claude(str(uuid.uuid4()), str(cwd), at_ms=int(time.time() * 1000) - 600_000, branch=f"fix-{SECRETS[1]}")
-    session.title(f"rotate {SECRETS[2]}")
-    session.prompt(f"deploy with PASSWORD={CANARY}")
-    session.approved(session.call("Bash", {"command": f"mysql -uroot -p{CANARY} shop"}))
-    session.approved(session.call("Write", {"file_path": f"{cwd}/keys/{SECRETS[3]}.txt", "content": SECRETS[4]}))
-    session.result(
-        session.call("Bash", {"command": "make build"}), f"Exit code 2\nerror: {LOGGED}: {SECRETS[1]}", failed=True
-    )
-    failures = (
-        f"Exit code 1\nFAILED tests/test_cart.py::test_total - {SECRETS[2]}\nFAILED tests/test_key.py::{SECRETS[1]}"
-    )
-    session.result(session.call("Bash", {"command": "pytest"}), failures, failed=True)
-    session.denied(session.call("Bash", {"command": f"curl -u admin:{CANARY} https://shop.invalid/"}))
-    session.prompt(f"No, always set REGION first, and never use {SECRETS[4]} here.")
-    session.reply(f"I will not use {SECRETS[4]}")
-    session.write(node.user / ".claude")
-
-
 def stored_bytes(node: Node, peer: Node) -> bytes:
     """Kill a node; returns the bytes of its files, with free pages, write-ahead logs and the log, and its decrypted
     records.

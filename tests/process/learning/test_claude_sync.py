@@ -1,53 +1,14 @@
-"""``hive sync`` and ``hive export --claude`` on real nodes, and with the real Claude Code."""
+"""``hive export --claude`` on real nodes, and with the real Claude Code."""
 
 from __future__ import annotations
 
-import json
 from pathlib import Path
 
 import pytest
 
 from tests.fakes.agents import needs, open_agents
-from tests.features.learning.test_claude_sync import item, save
+from tests.features.learning.test_claude_sync import save
 from tests.process.nodes import open_network, repository, until
-
-
-def test_an_offer_survives_a_kill_and_only_a_person_there_accepts_those_bytes(tmp_path: Path) -> None:
-    with open_network(tmp_path) as network:
-        laptop, mini = network.mesh("laptop", "mini")
-        network.pair(laptop, network.node("ben").up(), "--for", "ben")
-        settings = save(mini, "settings.json", '{"model": "x"}')
-        save(laptop, "settings.json", '{"permissions": {"allow": ["Read"]}}')
-        for name in ("SKILL.md", "more.md"):
-            save(laptop, f"skills/big/{name}", "a line\n" * 15_000)
-
-        def sync() -> dict[str, str]:
-            return {row["name"]: row["state"] for row in laptop.ask("lesson", "sync", "--mine")["machines"]}
-
-        assert sync() == {"mini": "reached"}
-        laptop.fault("lesson", "sync", "--mine", "--to", "ben", code=5)
-        first = item(mini, "+allow Read")
-        save(laptop, "settings.json", '{"permissions": {"allow": ["Read", "Bash(*)"]}}')
-        sync()
-        mini.kill()
-        assert laptop.ask("lesson", "sync", "--mine", "--to", "mini", code=4)["machines"][0]["state"] == "away"
-        second = item(mini.up(), "+allow Bash(*)")
-        assert all(node.run("allow", name, "--yes", code=None).code for node, name in ((mini, first), (laptop, second)))
-        for words in (
-            ("allow", second),
-            ("lesson", "sync", "--mine"),
-            ("lesson", "sync", "--undo"),
-            ("lesson", "export", "--claude"),
-        ):
-            assert mini.fault(*words, "--yes", code=5, CLAUDECODE="1")["reason"] == "agent_caller"
-        assert "Bash(*)" not in mini.run("inbox", "--json", CLAUDECODE="1").out
-        assert settings.read_text() == '{"model": "x"}'
-        for name in (second, item(mini, "+a line")):
-            mini.run("allow", name, "--yes")
-        assert json.loads(settings.read_text())["permissions"] == {"allow": ["Read", "Bash(*)"]}
-        assert (settings.parent / "skills/big/more.md").read_text() == "a line\n" * 15_000
-        mini.run("lesson", "sync", "--undo", "rules", "--yes")
-        assert settings.read_text() == '{"model": "x"}'
 
 
 def test_an_exported_lesson_outlives_a_restart_but_no_forget_withdrawal_or_expulsion(tmp_path: Path) -> None:

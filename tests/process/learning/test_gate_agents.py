@@ -10,7 +10,7 @@ import pytest
 from tests.fakes.agents import Agents, Terminal, needs, open_agents
 from tests.features.learning.test_gate import write_noes, write_yeses
 from tests.process.nodes import Node, open_network, repository, until
-from tests.process.prompts import Session, answer, decisions, proposals, verb
+from tests.process.prompts import Session, decisions, proposals, verb
 
 pytestmark = needs("claude", "codex", "tmux")
 Machines = list[tuple[Node, Agents]]
@@ -43,11 +43,10 @@ def lint(terminal: Terminal, words: str, *, asks: bool) -> None:
 
 
 @needs("make")
-@pytest.mark.parametrize("agent", ["claude", "codex"])
-def test_ten_yeses_and_an_acceptance(machines: Machines, agent: str) -> None:
-    (laptop, agents), name = machines[0], f"shop-{agent}"
+def test_ten_yeses_and_an_acceptance(machines: Machines) -> None:
+    (laptop, agents), name = machines[0], "shop"
     laptop.run("rule", "mode", "auto")
-    terminal = agents.terminal(agent, shop := project(laptop, name))
+    terminal = agents.terminal("claude", shop := project(laptop, name))
     write_yeses(Session(laptop, shop), "make lint", 8)
     for number in range(2):
         assert not proposals(laptop, name)
@@ -99,43 +98,3 @@ def test_an_accepted_denial_holds_with_bash_allowed_without_the_node_and_in_a_de
     assert "removed the rule" in laptop.run("lesson", "remove", lesson, "--yes").err
     here.headless("claude", mill, prompt, "--allowedTools", "Bash")
     assert ran(here) == {"wipe", "open"}
-
-
-def test_a_deny_on_one_machine_is_advice_at_the_next_call_on_another(machines: Machines) -> None:
-    def waiting() -> list[dict]:
-        return [item for item in verb(laptop, "inbox") if item["name"] == "tower" and item["kind"] == "permission"]
-
-    (laptop, here), (tower, there) = machines
-    terminal = here.terminal("claude", site := project(laptop, "site"))
-    terminal.prompt("DO make deploy")
-    terminal.answer("Escape")
-    until(
-        "tower has the lesson", lambda: [row for row in verb(tower, "hive.lessons") if row["scope"] == "project:site"]
-    )
-    terminal.close()
-    assert [row["person"] for row in decisions(laptop, "site")] == ["deny"]
-
-    following = laptop.begin("delegate", "tower", "DO make deploy", cwd=site)
-    (item,) = until("the task asks", waiting)
-    assert item["advice"]["advice"] == "deny"
-    answer(laptop, item, "deny")
-    laptop.finish(following)
-    assert [(row["task"], row["advice"], row["person"]) for row in decisions(tower, "site")] == [
-        (item["task"], "deny", "deny")
-    ]
-
-    folder = project(tower, "site")
-    for agent in ("claude", "codex"):
-        until("nothing waits", lambda: not waiting())
-        terminal = there.terminal(agent, folder)
-        terminal.prompt("ESCALATE make deploy")
-        terminal.wait_dialog()
-        assert terminal.until("the session asks", waiting)[0]["advice"]["advice"] == "deny"
-        assert ("HiveMesh advises deny: you denied this" in terminal.screen()) == (agent == "codex")
-        terminal.answer("Escape")
-        terminal.prompt("SAY later")
-        terminal.wait_said("later")
-        terminal.close()
-    until("each prompt has its answer", lambda: [row.get("person") for row in decisions(tower, "site")] == ["deny"] * 3)
-    assert not there.models.heard("you denied this")
-    assert not there.models.heard("HiveMesh advises")

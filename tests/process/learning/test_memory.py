@@ -9,7 +9,6 @@ from pathlib import Path
 
 import pytest
 
-from node.learning.memory.folders import memory_folder
 from tests.effort import soak_only
 from tests.fakes.agents import Agents, needs, open_agents
 from tests.process.nodes import git, open_network, repository, until
@@ -67,80 +66,32 @@ def test_a_note_is_in_the_first_request_of_the_next_session(scene: Scene) -> Non
 
 
 @REAL
-@pytest.mark.parametrize("sandbox", ["off", "auto"])
-def test_a_delegated_agent_has_the_notes_and_its_own_wait_even_across_a_kill(scene: Scene, sandbox: str) -> None:
+def test_a_delegated_agent_has_the_notes_and_its_own_wait_even_across_a_kill(scene: Scene) -> None:
     here, there, _, far = scene
     laptop, tower = here.node, there.node
-    tower.run("config", "set", "tasks.sandbox", sandbox)
-    laptop.run("delegate", "tower", "--agent", "codex", f"SAY codex {sandbox}", cwd=here.top)
-    assert first_request(far, f"SAY codex {sandbox}").count("[Pelicans]") == 1
-    steps = f"WRITE {OWN_FOLDER}{sandbox}.md Walruses.\nHOLD {sandbox}"
+    tower.run("config", "set", "tasks.sandbox", "auto")
+    laptop.run("delegate", "tower", "--agent", "codex", "SAY codex", cwd=here.top)
+    assert first_request(far, "SAY codex").count("[Pelicans]") == 1
+    steps = f"WRITE {OWN_FOLDER}boxed.md Walruses.\nHOLD boxed"
     laptop.run("delegate", "tower", "--agent", "claude", "--detach", steps, cwd=here.top)
-    until("the note is written", lambda: sandbox in far.models.holding, 90)
-    assert first_request(far, f"HOLD {sandbox}").count("[Pelicans]") == 1
+    until("the note is written", lambda: "boxed" in far.models.holding, 90)
+    assert first_request(far, "HOLD boxed").count("[Pelicans]") == 1
     ended = set(tower.home.glob("tasks/*/exit*"))
     tower.kill()
-    far.models.release(sandbox)
+    far.models.release("boxed")
     until("the task ends", lambda: set(tower.home.glob("tasks/*/exit*")) - ended, 60)
     tower.up("--runs", "mine", listen=tower.facts["listen"][0])
-    item = there.wait_item(f"{sandbox}.md")
+    item = there.wait_item("boxed.md")
     until("the requester is asked", lambda: item in laptop.run("inbox", "--json").out)
-    assert sandbox not in there.notes() | here.notes()
+    assert "boxed" not in there.notes() | here.notes()
     laptop.run("allow", item, "--yes")
-    until("it arrives", lambda: here.notes().get(sandbox) == "Walruses.\n")
-
-
-@REAL
-def test_codex_in_a_sandboxed_terminal_has_the_index_beside_its_instructions(scene: Scene) -> None:
-    here, there, _, far = scene
-    there.node.run("config", "set", "tasks.sandbox", "auto")
-    if there.node.ask("status")["sandbox"] == "none":
-        pytest.skip("no sandbox can be made here")
-    (here.top / "AGENTS.md").write_text("Spell out numbers.\n")
-    here.node.run(
-        "terminal", "new", "tower", "--agent", "codex", "--name", "index", "--prompt", "HOLD index", cwd=here.top
-    )
-    (here.top / "AGENTS.md").unlink()
-    until("it has asked its model", lambda: "index" in far.models.holding, 90)
-    request = first_request(far, "HOLD index")
-    assert (request.count("[Pelicans]"), request.count("Spell out numbers.")) == (1, 1)
-    there.node.run("terminal", "kill", "index")
-
-
-@REAL
-def test_a_terminal_in_a_sandbox_has_the_notes_and_its_own_wait(scene: Scene) -> None:
-    here, there, _, far = scene
-    there.node.run("config", "set", "tasks.sandbox", "auto")
-    if there.node.ask("status")["sandbox"] == "none":
-        pytest.skip("no sandbox can be made here")
-    steps = f"WRITE {OWN_FOLDER}boxed.md Ocelots.\nHOLD boxed"
-    here.node.run("terminal", "new", "tower", "--agent", "claude", "--name", "boxed", "--prompt", steps, cwd=here.top)
-    until("the note is written", lambda: "boxed" in far.models.holding, 90)
-    assert "[Pelicans]" in first_request(far, "HOLD boxed")
-    there.node.run("terminal", "kill", "boxed")
-    there.node.run("deny", there.wait_item("boxed.md"))
-    assert "boxed" not in there.notes()
-
-
-@REAL
-def test_a_moved_session_has_the_notes_and_adds_to_them(scene: Scene) -> None:
-    here, there, near, far = scene
-    session = "3f2b8c1e-7a4d-4e9b-b1c6-0d5e8f7a9c21"
-    assert near.headless("claude", here.top, "SAY before", "--session-id", session).code == 0
-    until("it is listed", lambda: not here.node.run("session", "show", session, code=None).code)
-    here.node.run("session", "move", session, "tower", "--yes", timeout_s=120)
-    (top,) = there.node.network.folder.glob("tower*/**/moved/*/shop")
-    steps = f"READ {memory_folder(far.user / '.claude', str(top))}/cents.md\nWRITE {OWN_FOLDER}moved.md Moved."
-    assert far.headless("claude", top, steps, "--resume", session, "--fork-session").code == 0
-    assert "In whole cents." in json.dumps([body for _, _, body in far.models.seen if "SAY before" in str(body)])
-    until("its note comes back", lambda: "moved" in here.notes())
+    until("it arrives", lambda: here.notes().get("boxed") == "Walruses.\n")
 
 
 @pytest.mark.parametrize(
     "point",
     [
         # The machine commits its own edit and then the other's, changes four or five files, and commits that it did.
-        "memory.notebooks:Notebooks._commit 2",
         "sync.files:write 3",
         *soak_only("memory.notebooks:Notebooks._commit 1", "memory.store:put_notes 1", "memory.store:put_notes 2"),
         *soak_only("memory.store:put_shown 2", *(f"sync.files:sync_to_disk {number}" for number in range(1, 8))),

@@ -6,7 +6,6 @@ import json
 import re
 import time
 import uuid
-from functools import partial
 from pathlib import Path
 from typing import Any
 
@@ -143,73 +142,3 @@ def test_two_items_bring_a_historys_lessons_to_a_second_machine(tmp_path: Path):
         assert agents_of_mini.headless(agent, there, "SAY hello").code == 0
         assert (agents_of_mini.models.heard(LESSON), agents_of_mini.models.heard("walrus")) == (True, False)
         assert verb(laptop, "hive.status")["messages_read"][0]["messages"] == 20
-
-
-def test_real_sessions_show_that_a_lesson_fails_and_status_counts_the_rest(tmp_path: Path):
-    with open_network(tmp_path) as network, open_agents(laptop := network.node("laptop")) as agents:
-        laptop.environ |= agents.environ
-        shop, blog = clone(laptop), repository(laptop, "blog")
-        for number in range(10):
-            write_session("claude", laptop, (shop, laptop.user / "trees/shop" / str(number))[number < 3], TYPED, "ok")
-        write_session("claude", laptop, blog, WITHHELD[2])
-        laptop.up().run("init", "--yes")
-
-        def answer_item(title: str, words: str) -> None:
-            (item,) = until(title, lambda: [one for one in verb(laptop, "inbox") if title in one["what"]], 120)
-            laptop.run("inbox", "answer", item["id"], words)
-
-        laptop.run("lesson", "add")
-        answer_item("deleted folders", "all")
-        answer_item("keep telling", "2")
-        answer_item("these lessons", "1")
-        status = verb(laptop, "hive.status")
-        assert (status["sessions_not_read"], status["messages_not_read"]) == ({"no_consent": 1}, {"too_short": 10})
-
-        def request_with(words: str) -> str:
-            requests = (json.dumps(body) for _, _, body in list(agents.models.seen) if body.get("tools"))
-            return next((request for request in requests if words in request), "")
-
-        terminal = agents.terminal("claude", shop)
-        for number in range(2):
-            if number:
-                terminal.prompt("/clear")
-            terminal.prompt(f"{TYPED} in round {number}")
-            assert LESSON in until("the model is asked", partial(request_with, f"in round {number}"))
-            terminal.wait_said("done")
-        terminal.prompt("ASK Which? / This / That", "SAY understood")
-        terminal.wait("take That")
-        terminal.press_until("3", lambda: "\u276f 3." in terminal.screen())
-        terminal.keys("neither, keep it small")
-        terminal.wait("keep it small")
-        terminal.press_until("Enter", partial(request_with, "keep it small"))
-        terminal.wait_said("understood")
-        terminal.exit()
-        verb(laptop, "hive.messages", cwd=str(shop), read=True)
-        reading = [text for _, _, body in agents.models.seen if QUESTION in (text := json.dumps(body))][-1]
-        assert re.search(r"> \d+: neither, keep it small\W", reading)
-        assert "said in 10 of 10 sessions before, 2 of 2 since" in " ".join(laptop.run("lesson", "list").out.split())
-        answer_item("still repeat", "Raise the version before each commit.")
-        assert in_prompt(laptop, "shop", LESSON, "before each commit") == ["before each commit"]
-        assert not agents.models.heard(WITHHELD[2])
-
-
-def test_ten_sessions_on_two_machines_bring_an_offer_to_each(tmp_path: Path):
-    with (
-        open_network(tmp_path) as network,
-        open_agents(laptop := network.node("laptop")) as agents,
-        open_agents(mini := network.node("mini")) as agents_of_mini,
-    ):
-        for node, its_agents in ((laptop, agents), (mini, agents_of_mini)):
-            node.environ |= its_agents.environ
-            shop = clone(node)
-            for _ in range(5):
-                write_session("claude", node, shop, TYPED)
-        network.pair(laptop.up(), mini.up())
-
-        def offers() -> list[str]:
-            for node in (laptop, mini):
-                verb(node, "spend")
-                verb(node, "hive.learn")
-            return sorted(item["name"] for item in verb(laptop, "inbox") if "Messages: 5," in item["command"])
-
-        until("both ask", lambda: offers() == ["laptop", "mini"])

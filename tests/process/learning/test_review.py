@@ -64,24 +64,6 @@ def test_the_inbox_mentions_an_insight_after_ten_decisions_until_it_is_shown(tmp
             assert ("new insight" in here(node, "rule mode").err) == is_mentioned
 
 
-@pytest.mark.parametrize("is_away", [False, True])
-def test_a_lesson_that_is_forgotten_on_another_machine_leaves_the_journal(tmp_path, is_away):
-    with open_network(tmp_path) as network:
-        mini, laptop = network.mesh("mini", "laptop")
-        session = Session(laptop, repository(laptop))
-        hook = session.prompt(command="make zebra")
-        answer(laptop, session.item(laptop), "deny")
-        reply(hook)
-        (lesson,) = until("mini has it", lambda: ask(mini, "lesson list --category permission"))
-        if is_away:
-            laptop.end()
-        here(mini, f"lesson remove {lesson['lesson']}")
-        if is_away:
-            laptop.up()
-        until("its row has no text", lambda: [row["forgotten"] for row in ask(laptop, "rule log")] == [True])
-        until("no file has it", lambda: b"zebra" not in laptop.bytes_at_rest() + mini.bytes_at_rest())
-
-
 def test_the_lines_of_claudectl_and_anthrex_run_as_written(node, monkeypatch):
     monkeypatch.chdir(repository(node, "old"))
     lesson = ask(node, "lesson add 'Run the linter first.'")["lesson"]

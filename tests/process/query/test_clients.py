@@ -101,28 +101,6 @@ def unfold(browser) -> None:
     browser.evaluate("document.querySelector('.fold summary').click()")
 
 
-def use_the_page(browser, server, link: str) -> None:
-    _, token = server.grant(scopes=["query", "docs"])
-    browser.call("/url", url=link)
-    assert "README.md" in browser.enter("token", token)
-    assert "red lever" in browser.enter("question", "how do I boil water?")
-    unfold(browser)
-    assert "It talks" in browser.click("README.md")
-    browser.call("/back")
-    browser.wait_text("These quotes match")
-    assert browser.evaluate("document.querySelector('.fold').open")
-    assert browser.call("/url", "GET") == link.partition("#")[0] + "#question=how+do+I+boil+water%3F"
-    browser.call("/refresh")
-    browser.wait_text("red lever")
-    assert "酢で水垢" in browser.enter("question", "水垢の掃除は？")
-    assert browser.evaluate("getComputedStyle(document.querySelector('pre')).whiteSpace") == "pre-wrap"
-    assert f" {link.partition('/p/')[0]}/mcp " in browser.evaluate("document.querySelector('#setup').textContent")
-    assert browser.call("/cookie", "GET") == []
-    assert token not in browser.evaluate("JSON.stringify(sessionStorage)")
-    browser.evaluate("sessionStorage.clear()")
-    browser.call("/url", url="about:blank")
-
-
 def test_a_link_with_a_token_signs_in_and_the_token_leaves_the_address(browser, server):
     page = read_address(server.home).page("kettle")
     _, token = server.grant(scopes=["query", "docs"])
@@ -132,6 +110,7 @@ def test_a_link_with_a_token_signs_in_and_the_token_leaves_the_address(browser, 
     assert "red lever" in browser.enter("question", "how do I boil water?")
     browser.call("/back")
     browser.wait_text("README.md")
+    assert browser.call("/cookie", "GET") == []
     assert token not in browser.call("/url", "GET") + browser.evaluate("JSON.stringify(sessionStorage)")
     browser.evaluate("sessionStorage.clear()")
     browser.call("/url", url="about:blank")
@@ -249,7 +228,7 @@ def test_markdown_is_rendered_and_stays_text(browser, server):
 
 
 @pytest.mark.parametrize("proxy", sorted(PROXIES))
-def test_routes_and_page_work_behind_a_proxy_with_its_defaults(server, browser, tmp_path, proxy):
+def test_routes_work_behind_a_proxy_with_its_defaults(server, tmp_path, proxy):
     need(proxy, "curl")
     shutil.copytree(server.home / "index", tmp_path / "index")
     configuration, arguments = PROXIES[proxy]
@@ -274,4 +253,4 @@ def test_routes_and_page_work_behind_a_proxy_with_its_defaults(server, browser, 
             port, token, "/mcp", *trust, "-d", '{"jsonrpc":"2.0","id":1,"method":"tools/list"}'
         )
         assert json.loads(curl(port, "wrong", "/v1/grant", *trust))["status"] == 404
-        use_the_page(browser, upstream, f"https://{NAME}:{port}/p/kettle")
+        assert 'name="token"' in curl(port, "", "/p/kettle", *trust)

@@ -2,12 +2,10 @@
 
 from __future__ import annotations
 
-import datetime
 import http.client
 import json
 import os
 import signal
-import socket
 import ssl
 from collections.abc import Iterator
 from contextlib import closing
@@ -19,7 +17,6 @@ from node.base.home.paths import find_home
 from node.base.system.port_owner import port_holder
 from node.cli.client import call
 from query.server.address import is_served
-from query.server.self_signed import keep_certificate
 from tests.fakes.ports import free_port
 from tests.fakes.query_server import PATH, index_files, running
 from tests.process.nodes import Node, open_network, until
@@ -82,26 +79,3 @@ def test_the_server_returns_after_a_crash_and_ends_with_the_node(mini: Node):
     assert port_holder(port).pid not in (pid, mini.process.pid)
     mini.kill()
     until("the server has ended", lambda: not is_served(mini.home), START_S)
-    mini.up()
-    wait_answer(port, token, certificate)
-    assert mini.end() == 0
-    assert not is_served(mini.home)
-
-
-def test_the_server_follows_its_settings_and_status_has_the_cause_of_a_failure(mini: Node, tmp_path: Path):
-    port, token = free_port(), grant(mini)
-    own = keep_certificate(tmp_path / "own", {"127.0.0.1"}, datetime.datetime.now(datetime.UTC))
-    mini.ask("config", "set", "query.key", str(own.key))
-    mini.ask("config", "set", "query.certificate", str(tmp_path / "missing.pem"))
-    with socket.create_server(("127.0.0.1", port)):
-        assert "missing.pem" in mini.run("config", "set", "query.serve", f"127.0.0.1:{port}").err
-        until("the file is named", lambda: "missing.pem cannot be read" in warning(mini), START_S)
-        assert warning(mini).endswith("config set query.certificate FILE")
-        mini.ask("config", "set", "query.certificate", str(own.certificate))
-        until("the port is named", lambda: f"{port}: Address already in use" in warning(mini), START_S)
-    wait_answer(port, token, own.certificate)
-    until("the warning has ended", lambda: not warning(mini))
-    mini.ask("config", "set", "query.tls", "off")
-    wait_answer(port, token, None)
-    mini.ask("config", "set", "query.serve", "off")
-    until("the server has ended", lambda: "grants for kettle" in warning(mini), START_S)

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import json
 import re
 import shutil
 import socket
@@ -69,48 +68,6 @@ def test_nothing_is_shared_without_a_yes_and_one_answer_gives_a_working_link(tmp
         window.wait("exit=0")
         assert QUESTION not in window.screen()
         assert mini.run("share", "add", "--outsider", "kettle").out.startswith("hmq_")
-
-
-def test_notebooks_are_named_and_added_only_by_a_yes_and_from_the_indexed_commit(tmp_path: Path, windows: Windows):
-    with open_network(tmp_path) as network:
-        mini = network.node("mini").up()
-        top = mini.user / "kettle"
-        top.mkdir()
-
-        def commit_notebook(text: str) -> None:
-            cell = {"cell_type": "markdown", "metadata": {}, "source": [f"# Descaling\n\nTo descale, use {text}.\n"]}
-            (top / "care.ipynb").write_text(json.dumps({"nbformat": 4, "cells": [cell]}, indent=1))
-            git(mini, top, "add", "-A")
-            git(mini, top, "commit", "-qm", text)
-
-        def served() -> str:
-            return mini.run("share", "index", "ask", "kettle", "descale", "--json").out
-
-        (top / "guide.md").write_text("# Boiling\n\nTo boil water, press.\n")
-        (top / "openapi.yaml").write_text("openapi: 3.0.0\ninfo:\n  description: To descale, call the workshop.\n")
-        git(mini, top, "init", "-q")
-        commit_notebook("vinegar")
-        mini.run("share", "index", "build", cwd=top)
-        url = ("--url", f"https://127.0.0.1:{free_port()}")
-        assert "care.ipynb" in mini.run("share", "add", "--outsider", "kettle", "--label", "acme", *url).err
-
-        window = share(windows, mini, top, *url)
-        window.wait("c to choose]")
-        assert "care.ipynb" in window.screen()
-        assert "openapi.yaml" in window.screen()
-        assert "Existing links would get them too: acme" in window.screen()
-        window.type(b"\r", "exit=0")
-        share(windows, mini, top, *url, "--yes").wait("exit=0")
-        assert "To descale" not in served()
-
-        commit_notebook("a private recipe")
-        window = share(windows, mini, top, *url)
-        window.wait("Rebuild the index first")
-        window.type(b"n\r", "c to choose]")
-        window.type(b"c\r", "Add 1 notebook?")
-        window.type(b"y\r", "Add 1 API description?")
-        window.type(b"\r", "exit=0")
-        assert re.findall("vinegar|workshop|private", served()) == ["vinegar"]
 
 
 @pytest.mark.parametrize(

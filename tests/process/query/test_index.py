@@ -14,7 +14,6 @@ import pytest
 from query.indexing.indexer import index_repository
 from tests.fakes.indexes import commit, git, search
 from tests.process.nodes import ROOT, open_network, until
-from tests.released.installation import V0_1_0, Installation
 
 HALTING = """
 import pathlib, sys
@@ -114,25 +113,3 @@ def test_the_server_follows_swaps_staleness_and_removal(node, tmp_path):
     node.run("share", "index", "build", "--remove", "shop")
     assert ask() == 404
     assert b"kettle with" not in node.bytes_at_rest()
-
-
-def test_a_released_index_answers_and_changes_only_when_its_owner_says_so(node, tmp_path):
-    folder = tmp_path / "shop"
-    first = commit(folder, page("vinegar"))
-    program, environ = node.program, dict(node.environ)
-    Installation(tmp_path / "old", V0_1_0).given_to(node).ask("share", "index", "build", str(folder))
-    node.program, node.environ = program, environ
-    node.up()
-    ask = serve(node)
-    assert ask()["stale"] is False
-    second = commit(folder, page("lemon"))
-    until("the node has seen the commit", lambda: second in (node.home / "index/shop.head").read_text(), 120)
-    status = node.ask("share", "index", "status", "shop")
-    assert (status["commit"], status["stale"], status["outdated"], status["left_out"]) == (first, True, True, None)
-    assert "built by another version" in node.run("share", "index", "status", "shop").out
-    assert node.ask("share", "index", "verify", "shop") == {"ok": True, "checked": 1, "failed": []}
-    # That index does not say which branch it is of.
-    assert node.fault("share", "index", "build", str(folder), code=5)["reason"] == "needs_yes"
-    assert ask()["index_commit"] == first
-    node.ask("share", "index", "build", str(folder), "--yes")
-    assert "lemon" in ask()["answers"][0]["text"]

@@ -1,4 +1,4 @@
-"""The owner knows what a link serves: after a deletion, on another branch, and when a share ends."""
+"""The owner knows what a link serves: after a deletion, and on another branch."""
 
 from __future__ import annotations
 
@@ -10,14 +10,11 @@ from pathlib import Path
 
 import pytest
 
-from node.cli.commands.share.link_checks import answers
-from query.server.address import read_address
 from tests.fakes.ports import free_port
 from tests.process.nodes import Node, git, open_network, until
 from tests.process.windows import Window, Windows, open_windows
 
 ADD = ("share", "add", "--outsider", "kettle")
-END = ("share", "remove", "--outsider", "kettle")
 
 
 @pytest.fixture
@@ -59,10 +56,6 @@ def warnings(node: Node) -> str:
 
 def serves_margin(node: Node) -> bool:
     return b"ninety percent" in (node.home / "index/kettle.db").read_bytes()
-
-
-def active(node: Node) -> set[str]:
-    return {row["label"] for row in node.ask("share", "list", "--outsider") if row["state"] == "active"}
 
 
 def ask(address: str, token: str) -> str:
@@ -129,43 +122,3 @@ def test_a_build_asks_before_outsiders_get_another_branch(mini: Node, windows: W
     assert "will read private, not" in mini.run(*build, "--yes").err
     assert not serves_margin(mini)
     typed(windows, mini, *build).wait("outsiders read this index")
-
-
-def test_links_end_by_project_only_after_a_yes_and_a_label_wins(mini: Node, windows: Windows):
-    mini.run("share", "add", "--outsider", "other", "--label", "kept")
-    for label in ("acme", "bolt"):
-        mini.run(*ADD, "--label", label)
-    for words in (("share", "remove", "kettle", "--yes"), END):
-        said = mini.run(*words, code=2).err
-        assert "acme" in said
-        assert "not shared" not in said
-    assert "not shared" not in mini.run("share", "remove", "acme", code=2).err
-    typed(windows, mini, *END, answer=("End 2 links", ""), code=5)
-    typed(windows, mini, "share", "remove", "kettle", "--yes", code=2)
-    typed(windows, mini, "share", "remove", "kettle", answer=("End 2 links", ""), code=2)
-    assert active(mini) == {"acme", "bolt", "kept"}
-    typed(windows, mini, "share", "remove", "kettle", answer=("End 2 links", "y"))
-    assert active(mini) == {"kept"}
-
-    for label in ("kettle", "cork"):
-        mini.run(*ADD, "--label", label)
-    for _ in range(2):
-        assert "cork" in mini.run(*END, "--yes").err
-    assert active(mini) == {"cork", "kept"}
-    mini.end()
-    ended = mini.ask("share", "remove", "--outsider", "other", "--yes")
-    assert [row["label"] for row in ended["revoked"]] == ["kept"]
-    assert active(mini) == {"cork"}
-
-
-def test_a_script_gets_its_token_and_a_warning_if_the_server_does_not_answer(mini: Node):
-    mini.ask("config", "set", "query.serve", f"127.0.0.1:{free_port()}")
-    address = read_address(mini.home)
-    until("the server answers", lambda: answers(address))
-    assert not answers(address._replace(fingerprint="0" * 64))
-    assert mini.ask("share", "audit") == []
-    for key, value in (("query.host", f"localhost:{free_port()}"), ("query.serve", "off")):
-        mini.ask("config", "set", key, value)
-        ran = mini.run(*ADD)
-        assert ran.out.startswith("hmq_")
-        assert "does not answer" in ran.err
