@@ -9,6 +9,7 @@ from types import SimpleNamespace
 from typing import Any
 
 import pytest
+import trio
 from msgspec.structs import replace
 
 from mesh.base.errors import Refused, Unreachable
@@ -20,7 +21,7 @@ from node.jobs.delivery.find_forge import ForgeSettings
 from node.jobs.delivery.forge import Check, Comment, Denied
 from node.jobs.delivery.handlers import PullRequests
 from node.jobs.delivery.poll_context import Look
-from node.jobs.delivery.questions import Questions
+from node.jobs.delivery.questions import Question, Questions
 from node.jobs.delivery.replies import End, Pull
 from node.jobs.lead.cautions import cautions_of
 from node.jobs.plan.plan import Plan, StepPlan, Verifier
@@ -450,6 +451,26 @@ async def test_a_refusal_of_the_forge_is_an_item_at_once_and_an_outage_once_it_l
     monkeypatch.setattr(layers, "advance", returning())
     await watching.look()
     assert home.jobs.json(JOB)["stuck"] is None
+
+
+async def test_an_answer_is_acted_on_without_waiting_for_the_next_poll(home, monkeypatch, autojump_clock):
+    async def advance(look: Look) -> None:
+        answers.append(look.stack.answers.get("push ma"))
+        await look.questions.ask(look.stack, Question("push ma", "gate", "push stage 1?", "", ("push", "skip")))
+
+    answers = list[str | None]()
+    monkeypatch.setattr(layers, "advance", advance)
+    monkeypatch.setattr(watcher, "open_forge", lambda *_: None)
+    watching = watcher.Watcher(home.jobs, await home.add(stack=Stack(SITE)), ForgeSettings)
+    monkeypatch.setattr(watching, "save", returning())  # The clock would jump while a thread writes.
+    async with trio.open_nursery() as nursery:
+        nursery.start_soon(watching.run)
+        await trio.sleep(1)
+        (item,) = home.inbox.open.values()
+        await item.settle("push", "")
+        await trio.sleep(1)
+        nursery.cancel_scope.cancel()
+    assert answers == [None, "push"]
 
 
 @pytest.fixture

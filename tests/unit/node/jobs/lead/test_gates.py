@@ -258,6 +258,33 @@ def test_another_agent_reads_the_specification_and_its_findings_stand_beside_it(
     assert "the 6th try is refused" in prompt_of(world.of("write")[0])
 
 
+def test_the_changes_that_a_person_asks_of_the_specification_reach_its_writer():
+    world = designed().run().answer("approve").run()
+    assert gate_kind(world) == "spec"
+    world.answer("count per address").run()
+    assert "count per address" in prompt_of(world.of("spec")[-1])
+
+
+def second_round() -> World:
+    """Finish a designed job, and take a second round to the gate of its specification."""
+    world = designed().run().answer("approve").run().answer("approve").run().answer("approve").run()
+    world.agents["/spec"] = in_turn(document(SPEC + "- R2: a mail tells of it\n"))
+    return world.order("more", text="also warn the owner").run()
+
+
+def test_the_reader_of_a_later_round_gets_the_first_goal_and_that_of_the_round():
+    prompt = prompt_of(second_round().of("read_spec")[-1])
+    assert ("limit the login" in prompt, "also warn the owner" in prompt) == (True, True)
+
+
+def test_after_a_rejected_round_the_next_starts_from_the_specification_that_was_approved():
+    world = second_round()
+    assert "R2" in document_of(world.job, "spec")
+    before = len(world.answer("reject").run().of("spec"))
+    writer = world.order("more", text="log each try").run().of("spec")[before]
+    assert writer.files["spec.md"].strip() == SPEC.strip()
+
+
 def test_back_and_rethink_return_to_earlier_gates():
     with pytest.raises(Refused, match="--design full"):
         goal().run().order("back")

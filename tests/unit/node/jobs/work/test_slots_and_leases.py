@@ -16,9 +16,11 @@ from node.jobs.work.choose_machine import COMMAND, Slot
 from node.jobs.work.placer import Demand, Placer
 from node.jobs.work.ports import JobSite
 from node.jobs.work.run import ActionRun, Shared
+from node.jobs.work.work import Work
 from node.tasks.state.lease import LEASE_SLACK_S
 from node.tasks.state.task import Task
 from tests.fakes.desk import Desk, open_desk
+from tests.fakes.trees import make_repository
 
 ONE_SLOT = Capacity("allow", "", "linux", slots=1, platform="linux-x86_64")
 FULL = "waits for a free slot"
@@ -133,3 +135,15 @@ async def test_after_its_lease_a_task_is_lost_and_is_ended_when_its_machine_is_b
         with trio.fail_after(10):
             await action_run(desk, open_placer(desk, nursery), given_up)._resume(task, 0)
         assert (desk.stored(task).state, [one.key for one in given_up]) == ("lost", [task.key])
+
+
+@pytest.mark.parametrize(("verdict", "has_auto_setup"), [("ask", False), ("allow", True)])
+async def test_a_listed_machine_says_whether_it_asks_and_whether_it_installs_dependencies(
+    tmp_path, nursery, verdict, has_auto_setup
+):
+    top = make_repository(tmp_path / "shop", {"a": "first\n"})
+    async with open_desk(tmp_path) as desk:
+        desk.reply(desk.mini, TASK_MESSAGES.encode(replace(ONE_SLOT, verdict=verdict, has_auto_setup=has_auto_setup)))
+        work = Work(desk.tasks, nursery, lambda: None, lambda: None)
+        [mini] = [one for one in await work.machines(top) if one.name == "mini"]
+    assert (mini.asks, mini.has_auto_setup) == (verdict == "ask", has_auto_setup)

@@ -194,6 +194,13 @@ async def test_the_tenth_session_brings_one_offer_and_a_no_is_not_asked_again(ow
     assert (owner.prompts, owner.agreed) == ([], [])
 
 
+async def test_a_plain_yes_to_the_messages_does_not_turn_on_excerpts(owner):
+    (offer,) = await owner.look(*owner.history())
+    assert "also excerpts" in offer.options
+    await offer.settle("yes", "")
+    assert (owner.agreed, owner.has_excerpts) == (["shop"], False)
+
+
 async def test_the_model_gets_only_what_the_person_typed_for_its_provider_in_that_repository(owner):
     namesake = owner.repository("other/shop")
     by_phone = owner.session("words from a phone")

@@ -226,6 +226,23 @@ async def test_an_offer_travels_in_chunks_and_a_refusal_does_not_stop_the_next(t
     )
 
 
+async def test_a_skill_of_nearly_256_kib_arrives_whole() -> None:
+    network, taken = FakeNetwork(), list[Offer]()
+    directory: Any = SimpleNamespace(member=lambda node: MINI)
+    large = Offer("skills/a", tuple(OfferedFile(path, b"a" * 127 * 1024) for path in ("SKILL.md", "b.md")))
+
+    async def take(sender: NodeId, data: bytes) -> bool:
+        taken.append(decode_offer_untrusted(data))
+        return True
+
+    async with trio.open_nursery() as nursery:
+        nursery.start_soon(serve, network.join(MINI.node), directory, PURPOSE_SYNC, partial(receive_offer, take))
+        await trio.testing.wait_all_tasks_blocked()
+        sent: Any = await send_offers(network.join(NodeId(b"l" * 16)), MINI, {"a": encode(large)})
+        nursery.cancel_scope.cancel()
+    assert ([one["state"] for one in sent["offers"]], taken) == (["offered"], [large])
+
+
 def test_allowances_come_and_go_only_with_their_denials(tmp_path: Path) -> None:
     permissions = {"allow": ["Bash(git *)"], "ask": ["Bash(git gc)"], "deny": ["Bash(git push *)"]}
     for name in ("laptop", "mini"):

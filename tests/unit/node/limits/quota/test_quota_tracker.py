@@ -1,20 +1,27 @@
-"""Tests of the exchange of readings between machines."""
+"""Tests of the exchange of readings between machines, and of their effect on waiting tasks."""
 
 from __future__ import annotations
 
+from dataclasses import replace
 from pathlib import Path
 from types import SimpleNamespace
 from typing import Any
 
+import pytest
 import trio
 import trio.testing
 
 from mesh.base.codec import encode
 from mesh.records.kinds import ACCEPTANCE
 from mesh.replica.kind_watchers import KindWatchers
+from node.base.agents.parts.extras import Report
+from node.limits.quota.feature import QUOTA
 from node.limits.quota.readings import QuotaBody, Reading
 from node.limits.quota.state_file import QuotaFile
 from node.limits.quota.tracker import QuotaSettings, QuotaTracker
+from node.tasks.feature import TASKS
+from tests.fakes.overlays import until
+from tests.fakes.plain_node import open_plain_node
 from tests.fuzz.targets.quota import NOW
 
 
@@ -48,3 +55,20 @@ async def test_a_record_that_arrives_before_its_group_key_brakes_once_the_key_is
         nursery.cancel_scope.cancel()
     assert (before, "91%" in tracker.why_wait("claude")) == ("", True)
     assert tracker.why_wait("claude", tmp_path) == "", "a task with another login goes on"
+
+
+async def test_the_reset_of_a_used_up_quota_wakes_the_waiting_tasks(tmp_path: Path, monkeypatch: pytest.MonkeyPatch):
+    async with open_plain_node(tmp_path, monkeypatch) as inside:
+        tracker, brakes = inside.node.get(QUOTA), inside.node.get(TASKS).context.brakes
+        now, waits = tracker.clock(), list[bool]()
+        tracker.listeners.append(lambda: waits.append(bool(tracker.why_wait("claude"))))
+        await tracker.take(
+            "claude", tracker.logins.of_tasks("claude"), [Report("5h", 100, None, now.wall_ms + 3_600_000)]
+        )
+        await until(lambda: waits[-1:] == [True])
+
+        woken = brakes.changed()
+        tracker.clock = lambda: replace(now, wall_ms=now.wall_ms + 7_200_000, steady_s=now.steady_s + 7_200)
+        tracker.wake()
+        await until(lambda: not waits[-1])
+        assert woken.is_set()

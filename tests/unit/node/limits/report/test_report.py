@@ -36,6 +36,10 @@ def test_work_on_another_machine_is_no_absence():
     assert unreported_since_ms(joined([present((1, 2)), present((2.2, 9.9))], 10 * HOUR), 10 * HOUR) is None
 
 
+def test_a_short_visit_to_another_machine_during_long_work_makes_no_absence():
+    assert unreported_since_ms(joined([present((1, 9.9)), present((2, 3))], 10 * HOUR), 10 * HOUR) is None
+
+
 def test_a_new_machine_and_a_wrong_clock_make_no_absence_and_hide_none():
     assert unreported_since_ms(Attendance(), 99 * HOUR) is None
     assert start_ms(reported(Attendance(), 99 * HOUR), 99 * HOUR) == 99 * HOUR - DEFAULT_MS

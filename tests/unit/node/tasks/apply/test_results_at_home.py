@@ -16,6 +16,7 @@ from mesh.base.errors import Refused
 from node.base.git.bare import make_bare
 from node.base.git.repository import find_repository
 from node.base.messages.agents import AgentReport, AgentSpec
+from node.base.messages.terminals import TerminalSpec
 from node.base.operations.caller import CallingAgent
 from node.tasks.apply import change
 from node.tasks.apply.chain import Chain, join
@@ -23,7 +24,8 @@ from node.tasks.apply.new_branch import create_branch
 from node.tasks.apply.work_tree import remove_half_written
 from node.tasks.result_handlers import apply_change
 from node.tasks.state.result import TaskResult
-from node.tasks.state.task import Task
+from node.tasks.state.task import Task, TerminalState
+from node.terminals.fetch_changes import _give_up_result
 from node.undo.store import list_copies
 from tests.fakes.desk import AGENT, Desk, call, commit, open_desk, refused
 from tests.fakes.recorded_calls import Project, being_written, texts
@@ -247,3 +249,15 @@ async def test_an_applied_task_does_not_stand_for_its_follow_up_but_names_it(tmp
         with pytest.raises(Refused, match="already applied") as caught:
             await home.apply()
         assert caught.value.hint.endswith(f"hivemesh apply {second.text_id[:12]}")
+
+
+async def test_a_terminals_later_changes_are_applied_on_top_of_those_that_were_applied_before(tmp_path):
+    async with with_result(tmp_path, {"a": "second\n"}, terminal=TerminalSpec("shell")) as home:
+        context, first = home.desk.context, home.task.result
+        await context.store.put(task := replace(home.task, terminal=TerminalState(name="work", project="shop")))
+        await home.apply()
+        task = await _give_up_result(context, home.desk.tasks.results, task)
+        later = replace(first, tip=commit(home.top, task.spec.tree, {"a": "third\n"}))
+        await context.store.put(replace(task, result=later))
+        await home.apply()
+        assert (home.top / "a").read_text() == "third\n"

@@ -146,6 +146,13 @@ async def test_a_retry_after_the_lease_ends_the_attempt_before(tmp_path, monkeyp
         assert [attempt.state for attempt in desk.context.store.attempts(task.key)] == ["lost", "queued"]
 
 
+async def test_the_retry_of_a_cancelled_task_is_not_cancelled_too(tmp_path):
+    async with open_desk(tmp_path) as desk:
+        task = await desk.add("cancelled", cancel_asked=True)
+        again = desk.stored(await desk.tasks.retry(task.key))
+        assert (again.key.attempt, again.state, again.cancel_asked) == (2, "queued", False)
+
+
 async def test_a_conversation_goes_on_once_and_an_agent_gains_no_right_by_it(tmp_path):
     async with open_desk(tmp_path) as desk:
         spec = {"agent": AgentSpec("claude", "go", rules=("Bash",)), "access": Access(auto=True)}

@@ -17,6 +17,7 @@ from node.tasks.state.artifact_folder import ARTIFACTS
 from node.tasks.worker import copy_artifacts, left_files
 from node.tasks.worker.uncollected import is_kept
 from node.undo.store import list_copies
+from tests.fakes.overlays import until
 from tests.fakes.trees import write
 from tests.fakes.worker import SEATBELT, Worker, files_in
 
@@ -102,6 +103,21 @@ async def test_the_processes_of_a_task_whose_executor_is_gone_are_killed(worker:
             nursery.start_soon(process.wait)
             assert (await worker.run(task, lambda folder: {"outcome": ""})).state == "lost"
     assert process.returncode == -9
+
+
+async def test_a_command_that_began_while_the_node_was_down_is_shown_as_running(worker: Worker):
+    task = await worker.record(worker.task(state="starting"))
+    folder = worker.folder(task)
+    write(folder, {"birth": "0 0 0 0\n"})
+    # An executor holds the lock and keeps its end of the FIFO open.
+    with (folder / "lock").open("w") as lock, (folder / "news").open("r+b", buffering=0):
+        fcntl.flock(lock, fcntl.LOCK_EX)
+        async with trio.open_nursery() as nursery:
+            nursery.start_soon(worker.queue.runner.resume, task.key)
+            await until(lambda: not worker.queue.runner.is_idle)
+            state = worker.now(task).state
+            nursery.cancel_scope.cancel()
+    assert state == "running"
 
 
 async def test_no_folder_is_deleted_under_a_running_executor(worker: Worker):

@@ -129,6 +129,23 @@ async def test_after_a_boot_only_a_persons_lost_terminal_is_resumed(site: Site, 
         assert started == expected
 
 
+async def test_after_a_boot_no_terminal_of_a_removed_machine_is_resumed(site: Site, monkeypatch):
+    started, member = [], site.context.directory.member
+    kept = await site.add(opener=LAPTOP, state="lost")
+    await site.add(opener=BOX, state="lost")
+    removed = replace(member(BOX.node), state="expelled")
+    monkeypatch.setattr(site.context.directory, "member", lambda node: removed if node == BOX.node else member(node))
+
+    async def restart(id_: str) -> None:
+        started.append(id_)
+
+    site.host.restart = restart
+    async with trio.open_nursery() as finding:
+        site.host.nursery = SimpleNamespace(start_soon=finding.start_soon, keep_running=lambda *_: None)
+        site.host.start(resume_lost=True)
+    assert started == [kept]
+
+
 async def test_a_running_agent_is_restarted_only_by_force(site: Site, nursery):
     site.host.nursery, id_ = nursery, await site.add("claude")
     assert (await cause_of(site.host.restart(id_)), site.host.killed) == ("running", [])
