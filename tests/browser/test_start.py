@@ -1,6 +1,6 @@
 """What the page sends to start an agent, continue it and keep its work, and how it shows a quota.
 
-The replies are given: tests/process/terminals/test_start_agents.py sends the same requests to nodes with real agents.
+The replies are given: tests/process/terminals/test_start_agents.py starts real agents by such requests.
 """
 
 from __future__ import annotations

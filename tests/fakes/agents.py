@@ -123,10 +123,6 @@ class Terminal:
         """Wait for a text on the screen, which also shows the prompts that were typed."""
         self.until(f"{text!r} is on the screen", lambda: text in self.screen())
 
-    def wait_gone(self, text: str) -> None:
-        """Wait until a text is no longer on the screen."""
-        self.until(f"{text!r} has left the screen", lambda: text not in self.screen())
-
     def wait_said(self, text: str) -> None:
         """Wait for the model's ``SAY text``."""
         self.until(
@@ -427,10 +423,6 @@ class Agents:
                 if near and f"{_MARK}={self._scratch}\0".encode() in (folder / "environ").read_bytes():
                     found[int(folder.name)] = os.fsdecode((folder / "cmdline").read_bytes()).replace("\0", " ")
         return found
-
-    def kill_codex_server(self) -> None:
-        """Kill Codex's background server, in which its sessions work."""
-        _kill([pid for pid, words in self.processes().items() if " app-server " in words])
 
     def close(self) -> None:
         """Kill every process that came of this object."""

@@ -111,7 +111,7 @@ WITH_TERMINALS = {
     "claudectl --resume ID --cwd ./backend": "terminal new --agent claude --resume ID --dir ./backend",
     "claudectl": "fleet tui --keys claudectl",
 }
-"""Lines that ``tests/process/cli/test_old_terminal_lines.py`` runs in a repository, with their counterparts."""
+"""Lines about terminals, with their counterparts. ``tests/process/cli/test_old_terminal_lines.py`` runs some."""
 WITH_JOBS = {
     (
         'claudectl supervisor submit --name "auth-middleware" --cwd ~/work/services --prompt "Add JWT" --role backend '

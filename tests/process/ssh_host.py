@@ -85,12 +85,6 @@ class SshHost:
         script.write_text(f"#!/bin/sh\n{text}\n")
         script.chmod(0o755)
 
-    def without_sshd(self) -> None:
-        """Let ``ssh`` run the commands directly, which is faster."""
-        self.client_program(
-            f'for command; do :; done; exec env -i HOME={self.home} PATH={self.environ["PATH"]} sh -c "$command"'
-        )
-
     def run(self, *words: str) -> subprocess.CompletedProcess[str]:
         """Run the installed command as that machine's user."""
         return subprocess.run(

@@ -109,20 +109,6 @@ def without(node: Node, *names: str) -> None:
     node.environ["PATH"] = f"{node.user}/bin:{folder}"
 
 
-def set_clock(node: Node, error_s: int, script: Path | None = None) -> None:
-    """Let the clock of a machine's next processes be wrong; those that were started so follow at once."""
-    (part := node.user / "clock.new").write_text(str(error_s))
-    file = part.replace(node.user / "clock")
-    if str(file) not in node.program:
-        python = script.with_name("python") if script else sys.executable
-        node.program = (
-            str(python),
-            str(Path(__file__).with_name("shifted_clock.py")),
-            str(file),
-            str(script or "node.cli.entry"),
-        )
-
-
 def rows(node: Node) -> list[Row]:
     """Run ``doctor``; its exit code says whether a check fails."""
     ran = node.run("--json", "doctor", code=None, timeout_s=300)

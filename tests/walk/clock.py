@@ -11,11 +11,15 @@ from collections.abc import Callable, Iterator
 from pathlib import Path
 from typing import Any
 
-from tests.process.shifted_clock import SHIFT
-
 HOUR_S = 3_600
 DAY_S = 24 * HOUR_S
 _SECOND_NS = 10**9
+SHIFT = """\
+import pathlib, time
+time.time_ns = lambda real=time.time_ns, file=pathlib.Path({file!r}): real() + int(file.read_text()) * 10**9
+time.time = lambda time=time: time.time_ns() / 1e9
+"""
+"""Source that shifts an interpreter's wall clock by the seconds in a file."""
 
 
 class Clock:
