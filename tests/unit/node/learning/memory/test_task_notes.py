@@ -10,6 +10,8 @@ from typing import Any
 import pytest
 
 from mesh.base.db import Database
+from node.base.agents.codex.terminal import _Terminal
+from node.base.agents.parts.terminal import Sandbox
 from node.base.messages.memory import NotedRepository
 from node.learning.memory import folders, merge, notebooks, store
 from node.learning.memory.task_notes import TaskNotes
@@ -64,3 +66,10 @@ def test_a_terminal_in_a_sandbox_has_the_notes_and_its_changes_wait(tmp_path: Pa
         assert len(books.waiting()) == 1
         assert list(merge.layout_of(books.read(store.notes, shop.key))) == ["MEMORY.md"]
         assert (folder / GIVEN_NOTES).exists(), "a terminal that starts again keeps its copy"
+
+
+def test_codex_in_a_sandboxed_terminal_has_the_index_beside_its_instructions():
+    login: Any = SimpleNamespace(env={}, file=b"{}", model="")
+    installed: Any = SimpleNamespace(files=[SimpleNamespace(name=".codex/AGENTS.md", data=b"Spell out numbers.")])
+    sandbox = Sandbox(login, installed, "/tree", "/tree", has_settings=False, has_options=False, memory="[Pelicans]")
+    assert _Terminal().in_sandbox(sandbox).files[".codex/AGENTS.md"] == b"Spell out numbers.\n\n[Pelicans]"
