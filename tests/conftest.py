@@ -27,7 +27,6 @@ from tests.fakes.plain_machine import hide_settings
 from tests.fakes.ports import free_port
 from tests.guards.table import read_guards
 from tests.process import preloaded
-from tests.queue.deadline import NO_TIME
 from tests.queue.durations import read_slow_tests
 from tests.queue.plugin import HAS_PROBLEM
 from tests.queue.rooms import ROOMS, ROOT, mirrors_of, rooms_of
@@ -35,7 +34,6 @@ from tests.queue.runs import FOLDERS, RUNS, file_of, folder_of, list_files
 
 pytest_plugins = [
     "tests.queue.plugin",
-    "tests.queue.deadline",
     "tests.queue.durations",
     "tests.queue.times",
     "tests.queue.conditions",
@@ -49,7 +47,6 @@ ALLOWED_SKIPS = (
     "no IPv6 loopback",
     "no multicast on loopback here",
     "a tunnel needs /dev/net/tun",
-    NO_TIME,
 )
 """Reasons for which ``--full`` may skip a test in CI, since ``.ci/run`` cannot provide what they miss."""
 

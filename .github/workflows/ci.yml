@@ -21,8 +21,6 @@ jobs:
     name: checkers and all tests
     runs-on: ubuntu-24.04
     timeout-minutes: 190
-    env:
-      HIVEMESH_CI_MINUTES: 180
     # .ci/run installs Debian's packages, and the tests make network namespaces and sandboxes as root.
     container:
       image: node:20-bookworm

@@ -1,4 +1,4 @@
-"""Which run has a test."""
+"""The run that has a test, and the budget of all tests."""
 
 from __future__ import annotations
 
@@ -9,6 +9,7 @@ from tests.queue.durations import read_slow_tests
 from tests.queue.plugin import PROMISES, SPREAD
 from tests.queue.rooms import PACKAGES, ROOMS, ROOT, rooms_of
 from tests.queue.runs import FOLDERS, RUNS, file_of, folder_of, list_files
+from tests.queue.times import BUDGET_MINUTES, list_entries, minutes_of, read_times
 
 
 def test_every_test_file_belongs_to_a_run():
@@ -29,6 +30,16 @@ def test_every_room_lists_its_guards(room: str):
 def test_the_record_leaves_out_only_unit_tests():
     assert {folder_of(test) for test in read_slow_tests(ROOT)} == {"unit"}
     assert all(list_files([f"unit/{package}"]) for package in (*PACKAGES, "node"))
+
+
+def test_every_test_that_may_be_a_scene_has_a_recorded_time():
+    entries = {entry for file in list_files(RUNS["full"]) for entry in list_entries(ROOT, file)}
+    missing = sorted(entries - read_times(ROOT).keys())
+    assert not missing, f"run: pytest --record-times {' '.join(missing)}"
+
+
+def test_the_recorded_times_fit_the_budget():
+    assert minutes_of(read_times(ROOT)) <= BUDGET_MINUTES, 'see "The budget" in docs/internals/testing.md'
 
 
 def test_the_promises_and_the_long_files_exist():

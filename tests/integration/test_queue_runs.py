@@ -1,21 +1,18 @@
-"""Runs of the real pytest, most on tiny suites: what is quick, and what CI may run again."""
+"""Runs of the real pytest, most on tiny suites: what is quick, what it costs, and what CI may run again."""
 
 from __future__ import annotations
 
 import os
-import re
 import subprocess
 import sys
-import time
 from pathlib import Path
 
 import pytest
 
 from tests.fakes.commands import PYTHONPATH, ROOT
-from tests.fakes.trees import git, make_repository
-from tests.queue.deadline import RECENT_S
 from tests.queue.durations import read_slow_tests
 from tests.queue.plugin import PROMISES
+from tests.queue.times import RECORD, read_times
 
 FAILS = "def test_fails(): assert False\n"
 TIMES_OUT = """
@@ -66,23 +63,29 @@ def test_no_rerun_excuses_a_problem(tmp_path: Path, name: str, source: str, argu
     assert files_to_rerun(tmp_path, {"test_a.py": FAILS, name: source}, *arguments.split()) == []
 
 
-@pytest.mark.parametrize(("left_s", "not_finished"), [(0, ["test_old.py"]), (600, [])])
-def test_a_deadline_leaves_out_no_promise_and_no_new_test(tmp_path: Path, left_s: int, not_finished: list[str]):
-    source = "def test(): pass"
-    top = make_repository(tmp_path / "top", {"pytest.ini": "[pytest]\n", "test_old.py": source, PROMISES[0]: source})
-    (top / "test_very_new.py").write_text(source)
-    environ = os.environ | {"PYTHONPATH": PYTHONPATH, "PYTEST_DISABLE_PLUGIN_AUTOLOAD": "1"}
-    git(top, "add", "-A")
-    commit = ["git", "-c", "user.name=Ana", "-c", "user.email=ana@example.com", "commit", "-qm", "Add a test"]
-    later = f"@{int(time.time()) + 2 * RECENT_S} +0000"
-    subprocess.run(commit, cwd=top, env=environ | {"GIT_COMMITTER_DATE": later}, check=True)
+SPENDS = """
+import pytest, subprocess, sys
+SPIN = "import os, time\\nif os.fork(): os._exit(0)\\nwhile time.process_time() < 0.2: pass"
+@pytest.mark.parametrize("round", [1, 2])
+def test_orphan(round): subprocess.check_output([sys.executable, "-S", "-c", SPIN])
+def test_other(): pass
+"""
 
-    options = ["-v", "-p", "tests.queue.deadline", f"--deadline={int(time.time()) + left_s}"]
-    out = subprocess.check_output([sys.executable, "-P", "-m", "pytest", *options], cwd=top, env=environ, text=True)
-    passed = re.findall(r"(\S+)::test PASSED", out)
-    assert set(passed[:2]) == {PROMISES[0], "test_very_new.py"}
-    assert re.findall(r"NOT FINISHED (\S+)", out) == not_finished
-    assert passed[2:] + not_finished == ["test_old.py"]
+
+@pytest.mark.skipif(sys.platform != "linux" or os.geteuid() != 0, reason="the processor's clock needs Linux and root")
+def test_a_time_includes_orphans_and_all_parameters_and_leaves_the_other_lines(tmp_path: Path):
+    file = "tests/process/test_a.py"
+    (tmp_path / "tests/process").mkdir(parents=True)
+    (tmp_path / file).write_text(SPENDS)
+    (tmp_path / "pytest.ini").write_text("[pytest]\n")
+    (tmp_path / RECORD).write_text(f"#\n9 {file}::test_deleted\n9 {file}::test_orphan\n7 {file}::test_other\n")
+    environ = os.environ | {"PYTHONPATH": PYTHONPATH, "PYTEST_DISABLE_PLUGIN_AUTOLOAD": "1"}
+    command = [sys.executable, "-P", "-m", "pytest", "-p", "tests.queue.times", "--record-times", "-k", "orphan"]
+    subprocess.run(command, cwd=tmp_path, env=environ, capture_output=True, check=True)
+
+    times_s = read_times(tmp_path)
+    assert 0.4 <= times_s.pop(f"{file}::test_orphan") < 9
+    assert times_s == {f"{file}::test_other": 7}
 
 
 def collected(*flags: str) -> set[str]:

@@ -89,7 +89,7 @@ class _Prober(ast.NodeTransformer):
         self._functions.pop()
         return node
 
-    visit_AsyncFunctionDef = visit_FunctionDef  # noqa: N815 (the name that ``ast`` looks for)
+    visit_AsyncFunctionDef = visit_FunctionDef
 
     def visit_If(self, node: ast.If) -> ast.AST:
         self.generic_visit(node)
@@ -109,7 +109,7 @@ class _Prober(ast.NodeTransformer):
         self._probe(node.body, node, "loop entered")
         return node
 
-    visit_AsyncFor = visit_While = visit_For  # noqa: N815
+    visit_AsyncFor = visit_While = visit_For
 
     def visit_ExceptHandler(self, node: ast.ExceptHandler) -> ast.AST:
         self.generic_visit(node)
@@ -129,7 +129,9 @@ def compile_with_probes(source: Path, file: str, table: list[Condition]) -> byte
     tree.body[start:start] = ast.parse(_PROLOGUE).body
     code = compile(tree, str(source), "exec", dont_inherit=True)
     facts = source.stat()
-    return importlib.util.MAGIC_NUMBER + struct.pack("<III", 0, int(facts.st_mtime), facts.st_size) + marshal.dumps(code)
+    return (
+        importlib.util.MAGIC_NUMBER + struct.pack("<III", 0, int(facts.st_mtime), facts.st_size) + marshal.dumps(code)
+    )
 
 
 def main() -> None:

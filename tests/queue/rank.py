@@ -1,6 +1,6 @@
 """Ranks scenes by the conditions that they add for each second, from the record of ``--record-conditions``.
 
-``python -m tests.queue.rank PATH...`` lists the scenes in these paths, the most valuable first. All other recorded tests
+``python -m tests.queue.rank PATH...`` lists the scenes in these paths, the most valuable first. All other tests
 count as kept. With ``--only``, it lists instead the conditions that no other test reaches.
 """
 

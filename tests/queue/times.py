@@ -1,25 +1,32 @@
-"""Records what the tests cost: the processor time of each, with that of all the processes that it starts.
+"""The tests' budget, and the record of what they cost: processor time, with that of all the processes that they start.
 
 PYTEST_DONT_REWRITE, since ``tests/conftest.py`` imports it before it is registered.
 """
 
 from __future__ import annotations
 
+import ast
 import ctypes
 import os
 import struct
 from collections import Counter
-from collections.abc import Generator
+from collections.abc import Generator, Mapping
 from pathlib import Path
 
 import pytest
 
-from tests.queue.runs import file_of
+from tests.queue.runs import RUNS, file_of, folder_of
 
 RECORD = "tests/times.txt"
-HEAD = "# Written by `pytest --full --record-times`: seconds of processor time of a scene, or of a file's other tests."
+HEAD = (
+    "# Written by `pytest --record-times`: seconds of processor time of a test function, or of a file of quick tests."
+)
 SCENE_S = 2.0
-"""Processor time from which a test is a scene, and has a line of its own."""
+"""Processor time from which a test is a scene."""
+BUDGET_MINUTES = 60
+CORES = 2
+OVERHEAD_MINUTES = 4
+"""The part of ``.ci/run`` that is no test: installs, checkers and collection."""
 _PERF_EVENT_OPEN = {"x86_64": 298, "aarch64": 241}
 _SOFTWARE_EVENT, _TASK_CLOCK, _INHERIT, _CLOSE_ON_EXEC = 1, 1, 2, 8
 _ATTRIBUTES_BYTES = 64
@@ -44,14 +51,36 @@ class ProcessorClock:
 
 
 def read_times(root: Path) -> dict[str, float]:
-    """Return the recorded seconds of each scene, and of each file's other tests."""
     record = root / RECORD
     lines = record.read_text().splitlines()[1:] if record.exists() else []
     return {name: float(time_s) for time_s, _, name in (line.partition(" ") for line in lines)}
 
 
+def entry_of(test: str) -> str:
+    """Return the name under which a test's time is recorded."""
+    if folder_of(test) in RUNS["quick"]:
+        return file_of(test)
+    return test.partition("[")[0]
+
+
+def list_entries(root: Path, file: str) -> set[str]:
+    """List the names that the record has for a test file, if it is complete."""
+    if not (root / file).exists():
+        return set()
+    if folder_of(file) in RUNS["quick"]:
+        return {file}
+    statements = ast.parse((root / file).read_bytes()).body
+    names = [found.name for found in statements if isinstance(found, ast.FunctionDef | ast.AsyncFunctionDef)]
+    return {f"{file}::{name}" for name in names if name.startswith("test")}
+
+
+def minutes_of(times_s: Mapping[str, float]) -> float:
+    """Estimate how long ``.ci/run`` takes."""
+    return sum(times_s.values()) / CORES / 60 + OVERHEAD_MINUTES
+
+
 def pytest_addoption(parser: pytest.Parser) -> None:
-    parser.addoption("--record-times", action="store_true", help=f"write the times of these test files to {RECORD}")
+    parser.addoption("--record-times", action="store_true", help=f"write the times of these tests to {RECORD}")
 
 
 def pytest_configure(config: pytest.Config) -> None:
@@ -78,15 +107,13 @@ class _Recorder:
 
     def pytest_runtest_logreport(self, report: pytest.TestReport) -> None:
         if report.when == "teardown":
-            is_scene = report.with_children_s >= SCENE_S
-            self._times_s[report.nodeid if is_scene else file_of(report.nodeid)] += report.with_children_s
+            self._times_s[entry_of(report.nodeid)] += report.with_children_s
 
     def pytest_sessionfinish(self) -> None:
         if hasattr(self._config, "workerinput"):
             return
         root = self._config.rootpath
-        measured = set(map(file_of, self._times_s))
-        times_s = {name: time_s for name, time_s in read_times(root).items() if file_of(name) not in measured}
-        times_s.update(self._times_s)
-        lines = [f"{time_s:.1f} {name}" for name, time_s in sorted(times_s.items()) if (root / file_of(name)).exists()]
+        times_s = read_times(root) | dict(self._times_s)
+        entries = {entry for file in set(map(file_of, times_s)) for entry in list_entries(root, file)}
+        lines = [f"{time_s:.2f} {name}" for name, time_s in sorted(times_s.items()) if name in entries]
         (root / RECORD).write_text("\n".join([HEAD, *lines]) + "\n")
