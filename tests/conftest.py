@@ -23,21 +23,21 @@ from hypothesis import HealthCheck, is_hypothesis_test, settings
 from hypothesis.internal.conjecture import providers
 
 from tests import effort, once  # noqa: F401 (the workers inherit its folder)
-from tests.fakes.plain_machine import hide_settings
-from tests.fakes.ports import free_port
-from tests.guards.table import read_guards
 from tests.process import preloaded
-from tests.queue.durations import read_slow_tests
-from tests.queue.plugin import HAS_PROBLEM
-from tests.queue.rooms import ROOMS, ROOT, mirrors_of, rooms_of
-from tests.queue.runs import FOLDERS, RUNS, file_of, folder_of, list_files
+from tests.support.fakes.plain_machine import hide_settings
+from tests.support.fakes.ports import free_port
+from tests.support.guards.table import read_guards
+from tests.support.queue.durations import read_slow_tests
+from tests.support.queue.plugin import HAS_PROBLEM
+from tests.support.queue.rooms import ROOMS, ROOT, mirrors_of, rooms_of
+from tests.support.queue.runs import FOLDERS, RUNS, file_of, folder_of, list_files
 
 pytest_plugins = [
-    "tests.queue.plugin",
-    "tests.queue.durations",
-    "tests.queue.times",
-    "tests.queue.conditions",
-    "tests.guards.plugin",
+    "tests.support.queue.plugin",
+    "tests.support.queue.durations",
+    "tests.support.queue.times",
+    "tests.support.queue.conditions",
+    "tests.support.guards.plugin",
 ]
 
 OWN_BASETEMP = pytest.StashKey[bool]()

@@ -14,8 +14,8 @@ import time
 from contextlib import ExitStack
 from pathlib import Path
 
-from tests.fakes.commands import PROGRAM
-from tests.fakes.screens import Screen, choose, digits_of
+from tests.support.fakes.commands import PROGRAM
+from tests.support.fakes.screens import Screen, choose, digits_of
 
 NAMES = ("laptop", "mini")
 LINK_S = 60

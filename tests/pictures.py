@@ -14,9 +14,9 @@ from pathlib import Path
 
 from tests.browser.fleet import working_day
 from tests.browser.page import Page
-from tests.fakes.browser import Browser, open_browser
-from tests.fakes.fleet_screen import app_of, part, ready, sample, shows, turns
 from tests.process.nodes import ROOT, open_network
+from tests.support.fakes.browser import Browser, open_browser
+from tests.support.fakes.fleet_screen import app_of, part, ready, sample, shows, turns
 
 PICTURES = (("dashboard", "sessions", 1440, 900, "dark", 1.25), ("phone", "sessions/{session}", 390, 810, "light", 1.5))
 """Name, view, width, height, colour scheme and pixels per point."""

@@ -42,13 +42,13 @@ from mesh.replica.join_credentials import JoinCredentials, _fill, founding
 from mesh.replica.keystore import Identity
 from mesh.replica.replica import Replica
 from tests.bench.bench_fleet import resident_mb
-from tests.fakes import worlds
 from tests.sim import clockwork, network
 from tests.sim.clockwork import EPOCH_MS, Drawn, replaced
 from tests.sim.happenings import WORKING
 from tests.sim.machine import Machine
 from tests.sim.plan import Plan
 from tests.sim.world import World
+from tests.support.fakes import worlds
 
 LOOK_S = 5.0
 TIDY_S = 60.0

@@ -31,7 +31,7 @@ from node.hooks.gate.call import Call
 from node.hooks.gate.check import check_call
 from node.hooks.gate.compiled import compile_rules
 from node.undo.history import list_entries
-from tests.fakes.watched import Watched
+from tests.support.fakes.watched import Watched
 
 HOMES = re.compile(r"(?<![\w./~-])(?:/Users/[\w.-]+|/home/[\w.-]+|/root\b)")
 CONTENTS = ("content", "old_string", "new_string", "edits", "prompt", "plan", "todos")

@@ -17,10 +17,10 @@ from typing import Any
 
 from node.coordination.mail.transaction import UNREAD_MAX
 from node.hooks.protocol import MAIL_SENTENCE
-from tests.fakes.agents import PLACES
 from tests.process.coordination import Fleet, open_fleet, operate
 from tests.process.coordination.test_mail_delivery_agents import Scene
 from tests.process.nodes import repository, until
+from tests.support.fakes.agents import PLACES
 
 
 def _fill(fleet: Fleet, scene: Scene, count: int) -> None:

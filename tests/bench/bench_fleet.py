@@ -35,9 +35,9 @@ from mesh.replica import store
 from mesh.replica.join_credentials import decide_move, finish_move
 from node.base.home.paths import find_home
 from node.cli.client import call
-from tests.fakes.overlays import WORKING, Machine, founder, open_machine
 from tests.lan.lab import Lab, missing, open_lab
 from tests.process.nodes import Network, Node, until
+from tests.support.fakes.overlays import WORKING, Machine, founder, open_machine
 
 FLEET = 17
 RECORDS = 50

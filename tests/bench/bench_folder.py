@@ -30,11 +30,11 @@ from tests.bench.bench_commands import Machines, open_machines
 from tests.bench.bench_line import MINI, Line, open_ends
 from tests.bench.bench_rsync import by_hand, repository
 from tests.bench.bench_usual import tree_s
-from tests.fakes.trees import write
 from tests.lan.lab import missing
 from tests.process.nodes import ROOT
 from tests.released.installation import V0_9_0
 from tests.released.wheels import built
+from tests.support.fakes.trees import write
 
 SOURCES = 200
 EDITED = "src/part0/module0.txt"

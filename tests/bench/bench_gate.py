@@ -17,9 +17,9 @@ from collections.abc import Callable
 from functools import partial
 from pathlib import Path
 
-from tests.fakes.transcripts import Claude
 from tests.process.nodes import NEAR_S, open_network, repository
 from tests.process.prompts import Session, answer, reply, verb
+from tests.support.fakes.transcripts import Claude
 
 ROUNDS = 30
 LESSONS = 500

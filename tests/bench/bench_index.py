@@ -17,8 +17,8 @@ import time
 from pathlib import Path
 from typing import Any
 
-from tests.fakes.commands import PROGRAM, ROOT
-from tests.fakes.indexes import commit, git, rows
+from tests.support.fakes.commands import PROGRAM, ROOT
+from tests.support.fakes.indexes import commit, git, rows
 
 UPDATES = 15
 

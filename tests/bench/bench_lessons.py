@@ -51,8 +51,8 @@ from node.learning.prompts.teacher import Teacher
 from node.sessions.transcripts import schema
 from node.sessions.transcripts.reader import each_row
 from node.sessions.watcher import Watcher
-from tests.fakes.lessons import Unshared
-from tests.fakes.records import FakeMesh
+from tests.support.fakes.lessons import Unshared
+from tests.support.fakes.records import FakeMesh
 
 PROJECT, PROVIDER = "project", "provider"
 LESSONS_AT_START = cast("int", setting_of("hive.max_prompt_units").default)

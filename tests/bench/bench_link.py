@@ -21,7 +21,7 @@ import trio_websocket
 from mesh.base.ports import CHANNEL_MESSAGE_BYTES_MAX
 from mesh.link.dial import run_dial
 from mesh.link.link import Link
-from tests.fakes.links import HOST, Machines, open_port
+from tests.support.fakes.links import HOST, Machines, open_port
 
 SIZES = (200, 4096, 65536)
 READ_BYTES = 65536

@@ -15,8 +15,8 @@ import trio
 from node.jobs.branch.accept import accept
 from node.jobs.state.actions import Inspect, Merge, MoveLine
 from node.jobs.state.events import Failed
-from tests.fakes.job_lines import JobLine
-from tests.fakes.trees import git, make_repository, write
+from tests.support.fakes.job_lines import JobLine
+from tests.support.fakes.trees import git, make_repository, write
 
 STEPS = 20
 

@@ -31,9 +31,9 @@ from mesh.replica.join_credentials import JoinCredentials, decide_move
 from tests.bench.bench_big_fleet import certify
 from tests.bench.bench_fleet import cpu_s, pid_of, resident_mb
 from tests.bench.bench_idle import wakes
-from tests.fakes.overlays import Machine, open_machine
-from tests.fakes.ports import free_port
 from tests.process.nodes import ROOT, Network, Node
+from tests.support.fakes.overlays import Machine, open_machine
+from tests.support.fakes.ports import free_port
 
 NEIGHBOURS = 8
 DIALLED = 4

@@ -14,9 +14,9 @@ from pathlib import Path
 
 from tests.browser.fleet import Agent, start_machines
 from tests.browser.page import Page
-from tests.fakes.browser import open_browser
 from tests.process.nodes import Node, open_network, until
 from tests.process.prompts import answer, verb
+from tests.support.fakes.browser import open_browser
 
 ROUNDS = 7
 SESSIONS = 10

@@ -23,7 +23,7 @@ from node.hooks.gate.decide import Decider
 from node.hooks.gate.learned import proposed_lines
 from node.hooks.gate.repository import RulesInForce
 from tests.bench.decision_histories import TEST_SEEDS, TUNING_SEEDS, Decision, history
-from tests.fakes.decisions import stored
+from tests.support.fakes.decisions import stored
 
 PREFIXES = (
     "cd",

@@ -16,10 +16,10 @@ from functools import partial
 from pathlib import Path
 
 from tests.bench.bench_commands import ssh, timed
-from tests.fakes.ports import free_port
-from tests.fakes.windows import Window, open_window
 from tests.process.nodes import until
 from tests.process.terminals import new, open_terminal_network
+from tests.support.fakes.ports import free_port
+from tests.support.fakes.windows import Window, open_window
 
 BULK_BYTES = 50_000_000
 ECHO = "stty raw -echo; echo ready; cat"

@@ -21,8 +21,8 @@ from mesh.base.names import node_id
 from mesh.replica.join_credentials import decide_move
 from tests.bench.bench_big_fleet import certify
 from tests.bench.bench_fleet import cpu_s, pid_of, resident_mb
-from tests.fakes.ports import free_port
 from tests.process.nodes import Network, Node
+from tests.support.fakes.ports import free_port
 
 SIZES = (10, 40)
 CALM_S = 30.0

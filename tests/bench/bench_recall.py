@@ -29,8 +29,8 @@ from node.sessions.search.ranking import question_terms
 from node.sessions.transcripts import store
 from node.sessions.watcher import Watcher
 from query.search.stop_words import stop_words
-from tests.fakes.transcripts import Claude
-from tests.homes import AGENTS
+from tests.support.fakes.transcripts import Claude
+from tests.support.homes import AGENTS
 
 
 def write_sessions(conversation: dict[str, Any], folder: Path) -> Connection:

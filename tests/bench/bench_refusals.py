@@ -15,7 +15,7 @@ from pathlib import Path
 
 from mesh.base.clock import read_clock
 from query.access.token import mint
-from tests.fakes.query_server import Server, index_files, request, running
+from tests.support.fakes.query_server import Server, index_files, request, running
 
 ROUNDS = 2_000
 RATIO_MAX = 1.05

@@ -24,9 +24,9 @@ from pathlib import Path
 from hive.knowledge.curator import ROUND_PERIOD_S
 from node.base.home.paths import find_home
 from tests.bench.bench_fleet import asked, cpu_s, pid_of
-from tests.fakes.transcripts import Claude, claude_usage, compact, stamp, write
-from tests.homes import CCUSAGE, RECORDED, ccusage_tokens
 from tests.process.nodes import ROOT, Network, Node, until
+from tests.support.fakes.transcripts import Claude, claude_usage, compact, stamp, write
+from tests.support.homes import CCUSAGE, RECORDED, ccusage_tokens
 
 DAY_MS = 86_400_000
 PROSE, CODE = (ROOT / "README.md").read_text(), Path(argparse.__file__).read_text()

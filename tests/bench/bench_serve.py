@@ -18,7 +18,7 @@ import psutil
 import trio
 
 from query.indexing.indexer import index_repository
-from tests.fakes.query_server import PATH, Server, index_files, running
+from tests.support.fakes.query_server import PATH, Server, index_files, running
 
 CONNECTIONS, ROUNDS, SECONDS = 16, 5, 3
 QUESTIONS = [

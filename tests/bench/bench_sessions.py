@@ -17,8 +17,8 @@ from contextlib import ExitStack, closing
 from pathlib import Path
 
 from tests.bench.bench_fleet import CALM_S, asked, cpu_s, pid_of
-from tests.fakes.transcripts import Claude, process_note, start_of
 from tests.process.nodes import Network, Node, until
+from tests.support.fakes.transcripts import Claude, process_note, start_of
 
 
 def start_session(stack: ExitStack, node: Node, folder: Path) -> subprocess.Popen[bytes]:

@@ -25,7 +25,7 @@ from mesh.records.presence import Presence, link_mark, period_s
 from mesh.records.record import Record, make
 from mesh.replica.gossip import REPEATS_S, NewRecords, Outbox, Wants
 from mesh.replica.sync import COMPARE_S
-from tests.fakes.worlds import World
+from tests.support.fakes.worlds import World
 
 MACHINES = 1000
 RECORDS = 20

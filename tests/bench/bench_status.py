@@ -12,9 +12,9 @@ import tempfile
 import time
 from pathlib import Path
 
-from tests.fakes.agents import Agents, open_agents
 from tests.process.nodes import NEAR_S, Node, open_network, repository, until
 from tests.process.prompts import Session, verb
+from tests.support.fakes.agents import Agents, open_agents
 
 ROUNDS = 30
 

@@ -18,12 +18,12 @@ from collections.abc import Callable, Iterator
 from contextlib import ExitStack, contextmanager
 from pathlib import Path
 
-from tests.fakes.ports import free_port
 from tests.lan.lab import missing, open_slow_lab
 from tests.process.nodes import Node, until
 from tests.process.prompts import name_answerers
 from tests.process.terminals import ask, open_terminal_network, row_of, tmux
 from tests.process.windows import Windows, open_windows
+from tests.support.fakes.ports import free_port
 
 SSHD = shutil.which("sshd", path="/usr/sbin:/usr/bin")
 CAT_BYTES = 100_000_000

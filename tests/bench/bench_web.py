@@ -15,9 +15,9 @@ from contextlib import ExitStack, suppress
 from pathlib import Path
 
 from tests.browser.fleet import Agent, start_machines
-from tests.fakes.http_client import Client, Events
 from tests.process.nodes import open_network, until
 from tests.process.prompts import verb
+from tests.support.fakes.http_client import Client, Events
 
 ROUNDS, PAGES, WATCH_S = 8, 50, 10
 

@@ -19,10 +19,10 @@ import psutil
 from mesh.base.names import NodeId, unbase32
 from node.base.home.lock import lock_holder
 from node.base.home.paths import find_home
-from tests.fakes import years
 from tests.process.nodes import Network, Node, until
 from tests.process.prompts import Session
 from tests.process.terminals import ask
+from tests.support.fakes import years
 
 EVENTS, TASKS, ENTRIES, SESSIONS = 1_000_000, 50_000, 200_000, 2_000
 UP = ("up", "-d", "--listen", "127.0.0.1:0", "--no-discovery", "--api", "off", "--runs", "mine")

@@ -8,8 +8,8 @@ import pytest
 
 from tests.browser.fleet import close_sessions, start_machines
 from tests.browser.page import Page
-from tests.fakes.browser import Browser, open_browser
 from tests.process.nodes import Network, Node, open_network
+from tests.support.fakes.browser import Browser, open_browser
 
 
 @pytest.fixture(scope="module")

@@ -14,9 +14,9 @@ from typing import Any
 
 from node.base.home.paths import find_home
 from node.hooks.command import hook_argv
-from tests.fakes.transcripts import Claude, claude_usage, process_note, start_of
 from tests.process.nodes import Network, Node, git, repository, until
 from tests.process.prompts import NOWHERE, Session, name_answerers, verb
+from tests.support.fakes.transcripts import Claude, claude_usage, process_note, start_of
 
 DAY_MS = 86_400_000
 PRICES = (

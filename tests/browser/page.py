@@ -11,9 +11,9 @@ from typing import Any
 import pytest
 
 from node.base.system.late_keys import PAUSE_MS
-from tests.fakes.browser import CONTROL, Browser
 from tests.process.nodes import Node, until
 from tests.process.prompts import verb
+from tests.support.fakes.browser import CONTROL, Browser
 
 AXE = Path(os.environ.get("HIVEMESH_AGENTS", "/nonexistent"), "node_modules/axe-core/axe.min.js")
 needs_axe = pytest.mark.skipif(not AXE.exists(), reason="needs axe-core in the npm folder that HIVEMESH_AGENTS names")

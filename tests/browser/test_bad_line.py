@@ -13,11 +13,11 @@ from tests.browser.fleet import Agent, wait_task
 from tests.browser.page import AXE, Page
 from tests.browser.test_first_use import name_folder
 from tests.browser.test_login import new_tab, pages
-from tests.fakes.browser import Browser, needs_browser
 from tests.process.coordination import Fleet
 from tests.process.nodes import Network, Node, repository, until
 from tests.process.prompts import Session, reply, verb
 from tests.process.terminals import needs_tmux, power_off
+from tests.support.fakes.browser import Browser, needs_browser
 
 pytestmark = needs_browser
 MESSAGE = "document.querySelector('.say textarea').value"

@@ -13,10 +13,10 @@ from node.web.actions import with_item_actions
 from node.web.tokens import CHOOSE, FULL, ORDINARY_ONLY, PART_OF_FULL, RIGHTS
 from tests.browser.fleet import Agent, run_task
 from tests.browser.page import Page
-from tests.fakes.browser import needs_browser
-from tests.fakes.fleet_screen import app_of, on_asyncio, shows, state_of, text_of
 from tests.process.nodes import Node, repository, until
 from tests.process.prompts import Session, answer, name_answerers, verb
+from tests.support.fakes.browser import needs_browser
+from tests.support.fakes.fleet_screen import app_of, on_asyncio, shows, state_of, text_of
 
 pytestmark = needs_browser
 

@@ -12,11 +12,11 @@ from node.cli.tui.client import NodeClient
 from node.cli.tui.panes.inbox import InboxPane
 from tests.browser.fleet import wait_task
 from tests.browser.page import Page
-from tests.fakes.browser import needs_browser
-from tests.fakes.pane_host import hosting, in_asyncio
-from tests.fakes.questions import random_questions
 from tests.process.nodes import Node, repository, until
 from tests.process.prompts import Session, reply, verb
+from tests.support.fakes.browser import needs_browser
+from tests.support.fakes.pane_host import hosting, in_asyncio
+from tests.support.fakes.questions import random_questions
 
 
 def asked(machines: list[Node], seeds: range) -> Iterator[tuple[dict[str, Any], list[list[int]]]]:

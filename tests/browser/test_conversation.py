@@ -5,13 +5,13 @@ from __future__ import annotations
 from node.base.agents.say_label import DENIED
 from tests.browser.fleet import Agent, run_task, shop, wait_task
 from tests.browser.page import AXE, Page
-from tests.fakes.browser import CONTROL, ENTER, ESCAPE, needs_browser
-from tests.fakes.http_client import Client
-from tests.fakes.replies import COMMANDS_AND_FORMULAS, PIPES, TABLE_WITH_PIPES
 from tests.process.nodes import Node, until
 from tests.process.prompts import verb
 from tests.process.settle import settle
 from tests.process.terminals import needs_tmux, power_off
+from tests.support.fakes.browser import CONTROL, ENTER, ESCAPE, needs_browser
+from tests.support.fakes.http_client import Client
+from tests.support.fakes.replies import COMMANDS_AND_FORMULAS, PIPES, TABLE_WITH_PIPES
 
 pytestmark = needs_browser
 UP = "\ue013"

@@ -9,10 +9,10 @@ from node.base.projects.clones import note_clones
 from tests.browser.fleet import Agent, run_task
 from tests.browser.page import Page
 from tests.browser.script import posted, scripted
-from tests.fakes.browser import ENTER, ESCAPE, needs_browser
 from tests.process.nodes import Network, Node, repository, until
 from tests.process.prompts import verb
 from tests.process.terminals import ask, needs_tmux, power_off
+from tests.support.fakes.browser import ENTER, ESCAPE, needs_browser
 
 pytestmark = needs_browser
 ORIGIN = "o" + "1" * 12

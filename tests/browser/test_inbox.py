@@ -9,10 +9,10 @@ import pytest
 
 from tests.browser.fleet import Agent, run_task, wait_task
 from tests.browser.page import Page
-from tests.fakes.browser import CONTROL, ENTER, ESCAPE, needs_browser
 from tests.process.lessons import in_prompt, propose_rules
 from tests.process.nodes import Node, repository, until
 from tests.process.prompts import Session, answer, name_answerers, proposals, reply, verb
+from tests.support.fakes.browser import CONTROL, ENTER, ESCAPE, needs_browser
 
 pytestmark = needs_browser
 ALLOW = {"behavior": "allow"}

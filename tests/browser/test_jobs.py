@@ -9,10 +9,10 @@ import pytest
 from tests.browser.bad_line import HAS_RESULT, open_bad_line
 from tests.browser.page import AXE, Page
 from tests.browser.script import posted, real_reply, scripted
-from tests.fakes.browser import needs_browser
 from tests.process.job_scenes import PLAN, STUCK, open_served_fleet
 from tests.process.jobs import PLANNER, WRITER, Fleet, letter
 from tests.process.nodes import Network, Node, until
+from tests.support.fakes.browser import needs_browser
 
 pytestmark = needs_browser
 PICKED = "document.querySelector('.options [aria-pressed=true]')?.textContent"

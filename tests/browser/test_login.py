@@ -18,10 +18,10 @@ import pytest
 
 from tests.browser.fleet import start_machines
 from tests.browser.page import Page, alters_page
-from tests.fakes.browser import needs_browser, open_browser
-from tests.fakes.http_client import Client
 from tests.process.nodes import Network, Node, until
 from tests.process.prompts import verb
+from tests.support.fakes.browser import needs_browser, open_browser
+from tests.support.fakes.http_client import Client
 
 pytestmark = [needs_browser, alters_page]
 KEPT, OF_TAB = (f"{storage}.getItem('hivemesh.token')" for storage in ("localStorage", "sessionStorage"))

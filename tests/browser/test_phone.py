@@ -10,11 +10,11 @@ import pytest
 
 from tests.browser.fleet import Agent, start_machines
 from tests.browser.page import Page, alters_page
-from tests.fakes.browser import Browser, needs_browser, open_browser
-from tests.fakes.phones import Authority, Visitor
-from tests.fakes.ports import free_port
 from tests.process.nodes import Network, Node, until
 from tests.process.prompts import Session, reply, verb
+from tests.support.fakes.browser import Browser, needs_browser, open_browser
+from tests.support.fakes.phones import Authority, Visitor
+from tests.support.fakes.ports import free_port
 
 pytestmark = [
     needs_browser,

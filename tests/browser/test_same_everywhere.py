@@ -21,13 +21,13 @@ from node.tasks.requester import clone_question
 from tests.browser.clients import CLIENTS, Client, open_client
 from tests.browser.fleet import start_machines
 from tests.browser.page import AXE, Page
-from tests.fakes import tool_agent
-from tests.fakes.browser import needs_browser
-from tests.fakes.trees import write
 from tests.process.coordination import AgentProcess, Session
 from tests.process.nodes import ROOT, Network, Node, git, repository, until
 from tests.process.prompts import verb
 from tests.process.terminals import needs_tmux
+from tests.support.fakes import tool_agent
+from tests.support.fakes.browser import needs_browser
+from tests.support.fakes.trees import write
 
 pytestmark = [needs_browser, needs_tmux, pytest.mark.skipif(not shutil.which("make"), reason="needs make")]
 CHECK = """\

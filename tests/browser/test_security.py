@@ -13,9 +13,9 @@ import pytest
 
 from tests.browser.fleet import Agent, run_task, shop, wait_task
 from tests.browser.page import Page, alters_page
-from tests.fakes.browser import needs_browser, open_browser
 from tests.process.nodes import Node, until
 from tests.process.prompts import Session, reply
+from tests.support.fakes.browser import needs_browser, open_browser
 
 pytestmark = [needs_browser, alters_page]
 MARKUP = "<img src=x onerror=alert(1)><script>alert(2)</script>"

@@ -8,9 +8,9 @@ from hive.shell import pattern
 from tests.browser.fleet import Agent, shop
 from tests.browser.page import AXE, Page, alters_page
 from tests.browser.test_conversation import TEXTS, open_session
-from tests.fakes.browser import CONTROL, ENTER, needs_browser
 from tests.process.nodes import ROOT, Node, git
 from tests.process.prompts import reply
+from tests.support.fakes.browser import CONTROL, ENTER, needs_browser
 
 pytestmark = needs_browser
 IN_SIGHT = """[...arguments].map(element => {

@@ -15,8 +15,8 @@ from node.web.tokens import RIGHTS
 from tests.browser.fleet import Agent, start_machines
 from tests.browser.page import AXE, Page
 from tests.browser.script import posted, real_reply, scripted
-from tests.fakes.browser import needs_browser
 from tests.process.nodes import Network, Node, until
+from tests.support.fakes.browser import needs_browser
 
 pytestmark = needs_browser
 SET_LOGIN = """import('/page/state.js').then(({ state, redrawNow }) => {

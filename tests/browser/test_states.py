@@ -8,11 +8,11 @@ import pytest
 
 from tests.browser.fleet import Agent
 from tests.browser.page import Page, alters_page
-from tests.fakes.agents import needs
-from tests.fakes.browser import needs_browser
 from tests.process.nodes import Node, repository, until
 from tests.process.prompts import Session, answer, reply, verb
 from tests.process.tui import open_window
+from tests.support.fakes.agents import needs
+from tests.support.fakes.browser import needs_browser
 
 pytestmark = needs_browser
 SHORTEN_DEADLINES = "(real => { setTimeout = (f, ms, x) => real(f, ms >= 20000 ? ms / 10 : ms, x) })(setTimeout)"

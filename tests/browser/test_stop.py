@@ -14,10 +14,10 @@ from node.cli.tui.client import NodeClient
 from node.cli.tui.state import read_state
 from tests.browser.fleet import Agent, run_task, wait_task
 from tests.browser.page import Page, alters_page
-from tests.fakes.browser import needs_browser
-from tests.fakes.fleet_screen import OPTIONS, on_asyncio, press, shows
 from tests.process.nodes import Node, until
 from tests.process.prompts import verb
+from tests.support.fakes.browser import needs_browser
+from tests.support.fakes.fleet_screen import OPTIONS, on_asyncio, press, shows
 
 pytestmark = needs_browser
 

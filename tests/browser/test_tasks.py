@@ -8,10 +8,10 @@ import pytest
 
 from tests.browser.fleet import run_task, shop, start_machines, wait_task
 from tests.browser.page import AXE, Page
-from tests.fakes.browser import ESCAPE, needs_browser
 from tests.process.jobs import JobModels, job_models, with_agents
 from tests.process.nodes import Network, Node, repository
 from tests.process.prompts import verb
+from tests.support.fakes.browser import ESCAPE, needs_browser
 
 pytestmark = needs_browser
 

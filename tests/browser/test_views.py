@@ -10,9 +10,9 @@ from node.cli.shared.sessions.fleet_table import STATUSES
 from node.tasks.state.task import STATES
 from tests.browser.fleet import working_day
 from tests.browser.page import Page, needs_axe
-from tests.fakes.browser import ENTER, ESCAPE, needs_browser
 from tests.process.nodes import Network, Node
 from tests.process.prompts import verb
+from tests.support.fakes.browser import ENTER, ESCAPE, needs_browser
 
 pytestmark = needs_browser
 REDRAW = "import('/page/state.js').then(({ redrawNow }) => new Promise(requestAnimationFrame).then(redrawNow))"

@@ -41,13 +41,13 @@ from node.base.storage.restore_swap import finish_restore
 from node.cli.console import Console
 from node.cli.parser import GlobalOptions
 from node.web.feature import remove_api_files
-from tests.fakes.commands import call_here
-from tests.fakes.ports import free_port
 from tests.process import coordination, preloaded
 from tests.process.coordination import MACHINES, Fleet
 from tests.process.nodes import START_S, Network, Node, Ran
 from tests.process.terminals import open_terminal_network
-from tests.startup.loop_syncs import watched
+from tests.support.fakes.commands import call_here
+from tests.support.fakes.ports import free_port
+from tests.support.startup.loop_syncs import watched
 
 OWN_PROCESS = frozenset({"up", "diff", "mcp", "hook", "slash", "tui", "debug", "demo", "update"})
 """Commands that fork, replace or reconfigure their process, or use its descriptors."""

@@ -14,8 +14,8 @@ from mesh.records.presence import Presence
 from mesh.replica import store
 from mesh.replica.keystore import Identity
 from mesh.replica.replica import Replica
-from tests.fakes.meshes import NOW, Drawn, Machine, Mesh
 from tests.fuzz.target import OPEN
+from tests.support.fakes.meshes import NOW, Drawn, Machine, Mesh
 
 MESH = Mesh("fuzz")
 MINI = MESH.machine("mini")

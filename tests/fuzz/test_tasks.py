@@ -15,9 +15,9 @@ from node.base.peers.purposes import PURPOSE_ANSWER, PURPOSE_CAPACITY
 from node.base.system.open_at import open_folder
 from node.tasks.launcher.executor_handle import read_exit
 from node.tasks.state.output_reader import Frame, Gap, LogReader
-from tests.fakes.channels import TASK_PURPOSES
-from tests.fakes.machines import Fleet
 from tests.fuzz.targets.tasks import SOUND
+from tests.support.fakes.channels import TASK_PURPOSES
+from tests.support.fakes.machines import Fleet
 
 messages = st.one_of(
     st.binary(max_size=300),

@@ -26,7 +26,7 @@ from node.cli.commands import COMMANDS, command_parser
 from node.cli.commands.help.screens import help_text
 from node.cli.commands.help.texts import all_texts, find_command
 from node.cli.parser import ArgumentParser
-from tests.reference.pages import BLOCKS, generated, quantity
+from tests.support.reference.pages import BLOCKS, generated, quantity
 
 ROOT = Path(__file__).parents[2]
 DOCS = ROOT / "docs"
@@ -72,7 +72,9 @@ def modules() -> Iterator[ModuleType]:
 
 @pytest.mark.parametrize("name", BLOCKS)
 def test_a_generated_page_is_current(name: str):
-    assert read(f"reference/{name}").splitlines() == generated(name).splitlines(), "run: python -m tests.reference"
+    assert read(f"reference/{name}").splitlines() == generated(name).splitlines(), (
+        "run: python -m tests.support.reference"
+    )
 
 
 def test_a_limit_is_written_in_the_unit_of_its_name():

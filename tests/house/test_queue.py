@@ -4,12 +4,12 @@ from __future__ import annotations
 
 import pytest
 
-from tests.guards.table import FOLDER
-from tests.queue.durations import read_slow_tests
-from tests.queue.plugin import PROMISES, SPREAD
-from tests.queue.rooms import PACKAGES, ROOMS, ROOT, rooms_of
-from tests.queue.runs import FOLDERS, RUNS, file_of, folder_of, list_files
-from tests.queue.times import BUDGET_MINUTES, list_entries, minutes_of, read_times
+from tests.support.guards.table import FOLDER
+from tests.support.queue.durations import read_slow_tests
+from tests.support.queue.plugin import PROMISES, SPREAD
+from tests.support.queue.rooms import PACKAGES, ROOMS, ROOT, rooms_of
+from tests.support.queue.runs import FOLDERS, RUNS, file_of, folder_of, list_files
+from tests.support.queue.times import BUDGET_MINUTES, list_entries, minutes_of, read_times
 
 
 def test_every_test_file_belongs_to_a_run():

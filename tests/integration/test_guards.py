@@ -9,9 +9,9 @@ from pathlib import Path
 
 import pytest
 
-from tests.fakes.commands import PYTHONPATH, ROOT
-from tests.guards.mutation import Outdated, begin_of, compile_without
-from tests.guards.table import FOLDER, read_list
+from tests.support.fakes.commands import PYTHONPATH, ROOT
+from tests.support.guards.mutation import Outdated, begin_of, compile_without
+from tests.support.guards.table import FOLDER, read_list
 
 SOURCE = """
 class Door:
@@ -76,10 +76,10 @@ def test_broken():
 """
 CONFTEST = """
 from pathlib import Path
-from tests.guards import table
+from tests.support.guards import table
 table.FOLDER = Path(__file__).parent
 table.PACKAGES = ("house",)
-pytest_plugins = ["tests.guards.plugin"]
+pytest_plugins = ["tests.support.guards.plugin"]
 """
 
 

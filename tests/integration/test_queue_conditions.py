@@ -9,9 +9,9 @@ from pathlib import Path
 
 import pytest
 
-from tests.queue.conditions import Reach
-from tests.queue.probes import Condition, compile_with_probes
-from tests.queue.rank import rank
+from tests.support.queue.conditions import Reach
+from tests.support.queue.probes import Condition, compile_with_probes
+from tests.support.queue.rank import rank
 
 SOURCE = '''"""The module."""
 from __future__ import annotations

@@ -9,14 +9,14 @@ from pathlib import Path
 
 import pytest
 
-from tests.fakes.commands import PYTHONPATH, ROOT
-from tests.queue.durations import read_slow_tests
-from tests.queue.plugin import PROMISES
-from tests.queue.times import RECORD, read_times
+from tests.support.fakes.commands import PYTHONPATH, ROOT
+from tests.support.queue.durations import read_slow_tests
+from tests.support.queue.plugin import PROMISES
+from tests.support.queue.times import RECORD, read_times
 
 FAILS = "def test_fails(): assert False\n"
 TIMES_OUT = """
-from tests.queue.time_out import TimedOut
+from tests.support.queue.time_out import TimedOut
 def test_slow(): raise ExceptionGroup("", [TimedOut()])
 """
 LEAKS = """
@@ -31,7 +31,9 @@ def files_to_rerun(folder: Path, files: dict[str, str], *arguments: str) -> list
     for name, source in files.items():
         (folder / name).parent.mkdir(parents=True, exist_ok=True)
         (folder / name).write_text(source)
-    (folder / "pytest.ini").write_text("[pytest]\naddopts = -p xdist.plugin -p tests.queue.plugin --report=out\n")
+    (folder / "pytest.ini").write_text(
+        "[pytest]\naddopts = -p xdist.plugin -p tests.support.queue.plugin --report=out\n"
+    )
     environ = os.environ | {"PYTHONPATH": PYTHONPATH, "PYTEST_DISABLE_PLUGIN_AUTOLOAD": "1", "CI": "1"}
     command = [sys.executable, "-P", "-m", "pytest", *arguments, *files]
     ended = subprocess.run(command, cwd=folder, env=environ, capture_output=True, text=True, check=False)
@@ -80,7 +82,17 @@ def test_a_time_includes_orphans_and_all_parameters_and_leaves_the_other_lines(t
     (tmp_path / "pytest.ini").write_text("[pytest]\n")
     (tmp_path / RECORD).write_text(f"#\n9 {file}::test_deleted\n9 {file}::test_orphan\n7 {file}::test_other\n")
     environ = os.environ | {"PYTHONPATH": PYTHONPATH, "PYTEST_DISABLE_PLUGIN_AUTOLOAD": "1"}
-    command = [sys.executable, "-P", "-m", "pytest", "-p", "tests.queue.times", "--record-times", "-k", "orphan"]
+    command = [
+        sys.executable,
+        "-P",
+        "-m",
+        "pytest",
+        "-p",
+        "tests.support.queue.times",
+        "--record-times",
+        "-k",
+        "orphan",
+    ]
     subprocess.run(command, cwd=tmp_path, env=environ, capture_output=True, check=True)
 
     times_s = read_times(tmp_path)

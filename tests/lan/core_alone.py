@@ -8,7 +8,7 @@ from node import app
 from node.base.features import Feature
 from node.cli.entry import main
 from node.tasks.feature import TASKS
-from tests.fakes.limits import without_limits
+from tests.support.fakes.limits import without_limits
 
 if __name__ == "__main__":
     # No task starts until somebody has said what limits it.

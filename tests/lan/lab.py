@@ -21,7 +21,7 @@ from collections.abc import Callable, Iterator, Sequence
 from contextlib import contextmanager
 from pathlib import Path
 
-from tests.fakes.commands import PYTHONPATH
+from tests.support.fakes.commands import PYTHONPATH
 
 PREFIX = "hmlab"
 ETC = Path("/etc/netns")

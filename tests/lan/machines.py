@@ -7,10 +7,10 @@ from contextlib import contextmanager
 from pathlib import Path
 from typing import Any
 
-from tests.fakes.screens import Screen, choose, digits_of
 from tests.lan.internet import PORT
 from tests.lan.lab import Lab, open_lab
 from tests.process.nodes import Network, Node, open_network, until
+from tests.support.fakes.screens import Screen, choose, digits_of
 
 
 class Machine(Node):

@@ -8,9 +8,9 @@ import time
 import uuid
 from pathlib import Path
 
-from tests.fakes.transcripts import Claude
 from tests.lan.machines import join, open_lan
 from tests.process.nodes import until
+from tests.support.fakes.transcripts import Claude
 
 CORE_ALONE = (str(Path(__file__).with_name("core_alone.py")),)
 """It is not forked, since the server of the forks has loaded all features."""

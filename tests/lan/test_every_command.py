@@ -15,11 +15,11 @@ import pytest
 
 from node.cli.commands import COMMANDS, command_parser
 from node.sessions.sample import write_sample
-from tests.fakes.service_managers import ServiceManagers
 from tests.house.test_docs import parsers
 from tests.lan.lab import open_lab
 from tests.process.nodes import ROOT, Node, git, repository
 from tests.process.troubles import open_clinic, patient, pid_of, start
+from tests.support.fakes.service_managers import ServiceManagers
 
 HOSTILE = "a\x1b[31mb\u202ec"
 RUN_ON = {

@@ -12,11 +12,11 @@ from importlib.metadata import distribution
 import pytest
 
 from node.base.config.settings import load_settings
-from tests.fakes.agents import needs
-from tests.fakes.registry import open_registry
 from tests.manual.machines import Machine, Machines, open_machines
 from tests.process.nodes import until
 from tests.process.tui import Window, open_window
+from tests.support.fakes.agents import needs
+from tests.support.fakes.registry import open_registry
 
 pytestmark = needs("claude", "tmux")
 SLOW_S = 300

@@ -4,9 +4,9 @@ from __future__ import annotations
 
 from pathlib import Path
 
-from tests.fakes.screens import choose, digits_of, wrong_digits
 from tests.lan.machines import Machine, join, linked, open_lan, pair_by_digits
 from tests.process.nodes import until
+from tests.support.fakes.screens import choose, digits_of, wrong_digits
 
 
 def test_pairing_by_multicast_and_a_run_across(tmp_path: Path) -> None:

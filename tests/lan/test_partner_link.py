@@ -13,11 +13,11 @@ import pytest
 
 from node.base.home.paths import Home
 from node.machines.upkeep.purge import own_paths
-from tests.fakes.screens import Terminal
 from tests.lan.internet import Host, Internet, open_internet
 from tests.lan.test_phone_ways import listening, start_pebble, visitor
 from tests.process.nodes import git, until
 from tests.process.query.test_mcp import FACT, QUESTION
+from tests.support.fakes.screens import Terminal
 
 pytestmark = pytest.mark.skipif(not shutil.which("pebble"), reason="needs pebble")
 

@@ -9,10 +9,10 @@ from pathlib import Path
 
 import pytest
 
-from tests.fakes.phones import Visitor
 from tests.lan.lab import Lab, open_lab
 from tests.process.nodes import Node, open_network, until
 from tests.process.prompts import Session, reply, verb
+from tests.support.fakes.phones import Visitor
 
 LAN, VPN = "100.64.0", "10.77.0"
 ENDS = {"laptop": (1, 2), "phone": (2, 1)}

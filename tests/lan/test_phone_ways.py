@@ -11,11 +11,11 @@ from pathlib import Path
 
 import pytest
 
-from tests.fakes.phones import Authority, Visitor
-from tests.fakes.screens import Terminal
 from tests.lan.internet import Host, open_internet
 from tests.process.nodes import until
 from tests.process.prompts import Session, reply, verb
+from tests.support.fakes.phones import Authority, Visitor
+from tests.support.fakes.screens import Terminal
 
 LIFE_S = 80
 """Of Pebble's certificates, so that the node renews during the test."""

@@ -10,10 +10,10 @@ from typing import Any
 
 import pytest
 
-from tests.fakes.query_server import index_files
 from tests.lan.internet import Host, open_internet
 from tests.process.nodes import git, until
 from tests.process.query.test_mcp import FACT, QUESTION
+from tests.support.fakes.query_server import index_files
 
 PRIVATE = "The margin is 61 percent."
 FILES = {

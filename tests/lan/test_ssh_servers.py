@@ -6,10 +6,10 @@ import sys
 from contextlib import closing
 from pathlib import Path
 
-from tests.fakes.service_managers import ServiceManagers
 from tests.lan.internet import PORT, open_internet
 from tests.lan.ssh_logins import SshLogins
 from tests.process.nodes import git, repository, until
+from tests.support.fakes.service_managers import ServiceManagers
 
 WAIT_S = 240
 PLANTED = "marzipan-zeppelin"

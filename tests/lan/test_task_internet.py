@@ -17,11 +17,11 @@ from socketserver import ThreadingTCPServer
 
 import pytest
 
-from tests.fakes.agents import PLACES, needs
-from tests.fakes.models import models
-from tests.fakes.offline import call_inside
-from tests.fakes.trees import make_repository
 from tests.lan.internet import BACKBONE, Host, open_internet
+from tests.support.fakes.agents import PLACES, needs
+from tests.support.fakes.models import models
+from tests.support.fakes.offline import call_inside
+from tests.support.fakes.trees import make_repository
 
 pytestmark = needs("claude", "codex", "bwrap", "curl")
 OTHER, SOURCE = "upload.example.org", "pypi.org"

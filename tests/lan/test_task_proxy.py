@@ -11,10 +11,10 @@ from collections.abc import Iterator
 import pytest
 import trio
 
-from tests.fakes.launched import real_sandbox
-from tests.fakes.trees import make_repository, write
 from tests.lan.internet import Host, open_internet
 from tests.process.nodes import until
+from tests.support.fakes.launched import real_sandbox
+from tests.support.fakes.trees import make_repository, write
 
 pytestmark = pytest.mark.skipif(
     not all(map(shutil.which, ("tinyproxy", "curl", "openssl"))), reason="needs tinyproxy, curl and openssl"

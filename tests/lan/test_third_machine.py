@@ -2,11 +2,11 @@
 
 from __future__ import annotations
 
-from tests.fakes.agents import needs
 from tests.lan.fleet_life import exchange_digits
 from tests.lan.test_first_day import SLOW_S, answer, begin, find
 from tests.manual.machines import Machine, open_machines
 from tests.process.nodes import until
+from tests.support.fakes.agents import needs
 
 pytestmark = needs("claude", "tmux")
 

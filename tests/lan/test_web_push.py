@@ -9,12 +9,12 @@ from types import SimpleNamespace
 
 import pytest
 
-from tests.fakes.phones import Authority, Visitor, run_in
-from tests.fakes.push_service import HTTP_ECE, KEYS, PushService
 from tests.lan.hurried import FACTOR
 from tests.lan.internet import HURRIED, open_internet
 from tests.process.nodes import until
 from tests.process.prompts import Session, reply, verb
+from tests.support.fakes.phones import Authority, Visitor, run_in
+from tests.support.fakes.push_service import HTTP_ECE, KEYS, PushService
 
 pytestmark = pytest.mark.skipif(not HTTP_ECE.exists(), reason="needs http_ece in HIVEMESH_AGENTS")
 HOST = "push.example.test"

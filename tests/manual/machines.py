@@ -18,13 +18,13 @@ from typing import Any
 
 from node.base.home.paths import find_home
 from node.cli.client import call
-from tests.fakes.agents import Agents
-from tests.fakes.models import models
-from tests.fakes.service_managers import ServiceManagers
 from tests.lan.lab import Lab, open_lab
 from tests.once import made_once
 from tests.process.nodes import ROOT, START_S, until
 from tests.released.installation import Environment
+from tests.support.fakes.agents import Agents
+from tests.support.fakes.models import models
+from tests.support.fakes.service_managers import ServiceManagers
 
 HOSTS = {
     "laptop": ("ana", "192.168.1.20"),

@@ -18,11 +18,11 @@ from pathlib import Path
 
 import pytest
 
-from tests.fakes.transcripts import Claude
 from tests.manual.blocks import Command, commands
 from tests.manual.machines import Machine
 from tests.manual.reader import ENTER, Keys, Reader
 from tests.process.nodes import START_S, until
+from tests.support.fakes.transcripts import Claude
 
 AGENTS = ("tmux", "bwrap", "claude", "codex")
 FIX = "find out why the login test fails, and fix it"

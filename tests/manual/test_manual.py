@@ -19,12 +19,12 @@ from node.cli.commands import parse_words
 from node.cli.compat.commands import translate
 from node.cli.console import Console
 from node.cli.parser import GlobalOptions
-from tests.fakes.agents import PLACES
 from tests.lan.lab import missing
 from tests.manual.blocks import PAGES, calls, commands, compare, parse
 from tests.manual.machines import open_machines
 from tests.manual.reader import Reader
 from tests.manual.scenes import SCENES, Scene
+from tests.support.fakes.agents import PLACES
 
 for module in sorted(Path(__file__).parent.glob("pages/*.py")):
     importlib.import_module(f"tests.manual.pages.{module.stem}")  # It registers its scenes.

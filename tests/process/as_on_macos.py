@@ -1,4 +1,4 @@
-"""A copy of the checkout that behaves on Linux as it would on macOS, as far as ``tests/fakes/apple_rules.py`` knows the
+"""A copy of the checkout that behaves on Linux as it would on macOS, as far as ``tests/support/fakes/apple_rules.py`` knows the
 difference.
 
 In the copy the platform is ``darwin``, and ``/proc`` and ``/sys`` are absent. It is a copy because the rules must also
@@ -52,7 +52,7 @@ def make_copy(target: Path) -> tuple[str, ...]:
         changed = _as_on_darwin(name, text.replace(old, new)) + _APPENDED.get(name, "")
         if changed != text:
             file.write_text(changed)
-    shutil.copy(ROOT / "tests/fakes/apple_rules.py", target / "node")
+    shutil.copy(ROOT / "tests/support/fakes/apple_rules.py", target / "node")
     return (
         "/bin/sh",
         "-c",

@@ -10,7 +10,7 @@ from node.tasks.state.task import FINAL
 from tests.process.coordination import operate
 from tests.process.nodes import Node, until
 from tests.process.settle import settle
-from tests.queue.time_out import TimedOut
+from tests.support.queue.time_out import TimedOut
 
 END_S = 30.0
 """Time in which what a test has ended must be gone. A node notices the end of an agent only after some seconds."""

@@ -16,11 +16,11 @@ from node.base.home.paths import find_home
 from node.base.storage.checksummed import read_object
 from node.hooks.command import hook_argv
 from node.hooks.protocol import TRIGGERS_FILE
-from tests.fakes.secrets import CANARY, SHAPES
-from tests.fakes.transcripts import Claude
 from tests.process.nodes import NEAR_S, Node, until
 from tests.process.prompts import verb
 from tests.process.rogue import Rogue
+from tests.support.fakes.secrets import CANARY, SHAPES
+from tests.support.fakes.transcripts import Claude
 
 OPENING = "<hivemesh-lessons>"
 SECRETS = (CANARY, *SHAPES[:4])

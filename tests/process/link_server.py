@@ -13,7 +13,7 @@ import trio
 from mesh.base.errors import Unreachable
 from mesh.base.ports import Incoming
 from mesh.link.link import Link
-from tests.fakes.links import Machines, open_port
+from tests.support.fakes.links import Machines, open_port
 
 
 async def flood(incoming: Incoming) -> None:

@@ -27,8 +27,8 @@ from mesh.base.errors import MeshError
 from node.base.home.paths import find_home
 from node.base.system.processes import stat_fields
 from node.cli.client import call, stream
-from tests.fakes.ports import free_port
 from tests.process.nodes import START_S, Network, Node, git, open_network, until
+from tests.support.fakes.ports import free_port
 
 VICTIMS = ("requester", "worker", "supervisor", "link")
 FINAL = frozenset({"done", "failed", "cancelled", "timed_out", "refused", "lost"})

@@ -13,11 +13,11 @@ from pathlib import Path
 from typing import Any
 
 from node.terminals.move.records import Records
-from tests.fakes.agents import READY, Agents, open_agents, wait_still
-from tests.fakes.models import is_turn
-from tests.fakes.ports import free_port
 from tests.process.nodes import Node, git, repository, until
 from tests.process.terminals import ask, open_terminal_network, picture, tmux
+from tests.support.fakes.agents import READY, Agents, open_agents, wait_still
+from tests.support.fakes.models import is_turn
+from tests.support.fakes.ports import free_port
 
 FAULTS = str(Path(__file__).with_name("move_faults.py"))
 _NUMBERS = itertools.count()

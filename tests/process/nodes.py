@@ -27,13 +27,13 @@ from mesh.base.names import base32
 from node.base.home.paths import find_home
 from node.base.operations.caller import AGENT_MARKS, TASK_MARK
 from node.cli.client import call
-from tests.fakes.commands import PYTHONPATH
-from tests.fakes.files import at_rest
-from tests.fakes.ports import free_port
 from tests.process import preloaded
 from tests.process.settle import settle, try_to_settle
-from tests.queue.time_out import TimedOut
 from tests.released.old_words import words_for
+from tests.support.fakes.commands import PYTHONPATH
+from tests.support.fakes.files import at_rest
+from tests.support.fakes.ports import free_port
+from tests.support.queue.time_out import TimedOut
 
 ROOT = Path(__file__).parents[2]
 PROGRAM = (sys.executable, "-m", "node.cli.entry")

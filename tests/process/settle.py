@@ -13,7 +13,7 @@ from mesh.base.errors import MeshError
 from node.base.home.paths import find_home
 from node.base.system.processes import state_and_start
 from node.cli.client import call
-from tests.queue.time_out import TimedOut
+from tests.support.queue.time_out import TimedOut
 
 if TYPE_CHECKING:
     from tests.process.nodes import Node

@@ -22,8 +22,8 @@ from node.base.home.lock import lock_holder, make_home
 from node.base.home.paths import find_home
 from node.base.operations.caller import agents_behind_me, open_guard
 from node.cli.client import call
-from tests.fakes.ports import free_port
 from tests.process.nodes import PROGRAM, Network, Node, open_network, until
+from tests.support.fakes.ports import free_port
 
 Row = dict[str, Any]
 SYSTEM_PATH = "/usr/sbin:/usr/bin:/sbin:/bin"

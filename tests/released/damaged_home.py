@@ -9,11 +9,11 @@ from fnmatch import fnmatch
 from pathlib import Path
 
 from node.base.home.files import FILES, RENEW, STAY, STOP, DataFile
-from tests.fakes.damage import USUAL_DAMAGE
 from tests.process.coordination import operate
 from tests.process.nodes import until
 from tests.process.troubles import follow
 from tests.released.full_home import OPTIONS, FullHome
+from tests.support.fakes.damage import USUAL_DAMAGE
 
 WORK = "work that exists nowhere else"
 NO_STATE = (

@@ -19,15 +19,15 @@ from node.base.system.wheel import build_wheel
 from node.cli.client import call
 from node.hooks.command import hook_argv
 from node.sessions.sample import write_sample
-from tests.fakes.chat_server import open_chat_server
-from tests.fakes.phones import Authority, Visitor
-from tests.fakes.ports import free_port
-from tests.fakes.transcripts import Claude, Codex
 from tests.process.coordination import AgentProcess, Session, home_of, operate
 from tests.process.jobs import WRITER, Rule, job_models, with_agents
 from tests.process.nodes import ROOT, Network, Node, git, repository, until
 from tests.process.terminals import wait_for
 from tests.released.installation import Installation
+from tests.support.fakes.chat_server import open_chat_server
+from tests.support.fakes.phones import Authority, Visitor
+from tests.support.fakes.ports import free_port
+from tests.support.fakes.transcripts import Claude, Codex
 
 OPTIONS = ("--api", "127.0.0.1:0")
 """Of the laptop's ``up``."""

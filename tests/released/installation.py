@@ -27,7 +27,7 @@ from tests.once import SHARED, made_once
 from tests.process.nodes import PROGRAM, PYTHONPATH, ROOT, Node
 from tests.released.wheels import RELEASED, built
 
-STARTUP = str(ROOT / "tests/startup")
+STARTUP = str(ROOT / "tests/support/startup")
 
 
 def version_of(wheel: Path) -> str:
@@ -120,7 +120,7 @@ def _compiled(wheel: Path) -> Path:
 
 
 class Environment:
-    """A virtual environment in a folder. Its processes have the cache of ``tests/startup``, whatever their options."""
+    """A virtual environment in a folder. Its processes have the cache of ``tests/support/startup``, whatever their options."""
 
     def __init__(self, folder: Path) -> None:
         self._folder = folder

@@ -17,8 +17,6 @@ from typing import Any
 
 import pytest
 
-from tests.fakes.commands import PYTHONPATH
-from tests.fakes.phones import Visitor
 from tests.process.coordination import operate
 from tests.process.machines.test_reachable_machines import ask_over_http
 from tests.process.nodes import PROGRAM, RELEASED_FAULT, until
@@ -27,6 +25,8 @@ from tests.released.comparison import lost
 from tests.released.damaged_home import DamagedHome
 from tests.released.full_home import OPTIONS, FullHome
 from tests.released.installation import V0_2_0, Installation
+from tests.support.fakes.commands import PYTHONPATH
+from tests.support.fakes.phones import Visitor
 
 pytestmark = needs_tmux
 

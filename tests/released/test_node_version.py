@@ -13,8 +13,8 @@ import pytest
 from mesh.base.errors import OurFault
 from node.base.home.lock import write_note
 from node.base.home.paths import find_home
-from tests.fakes.commands import call_here
-from tests.fakes.daemon import FakeDaemon
+from tests.support.fakes.commands import call_here
+from tests.support.fakes.daemon import FakeDaemon
 
 
 @contextmanager

@@ -5,10 +5,10 @@ from __future__ import annotations
 import json
 from pathlib import Path
 
-from tests.fakes.commands import PYTHONPATH
 from tests.process.nodes import PROGRAM, Node, open_network, repository, until
 from tests.released.installation import RELEASED, Installation, version_of
 from tests.released.updates import status
+from tests.support.fakes.commands import PYTHONPATH
 
 LAST = RELEASED[-1]
 CURE = "machine update mini"

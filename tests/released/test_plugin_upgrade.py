@@ -8,10 +8,10 @@ import pty
 import subprocess
 from pathlib import Path
 
-from tests.fakes.agents import Agents, needs, open_agents
-from tests.fakes.offline import open_offline
 from tests.process.nodes import START_S, Node, open_network, repository, until
 from tests.released.installation import V0_4_0, Installation, build
+from tests.support.fakes.agents import Agents, needs, open_agents
+from tests.support.fakes.offline import open_offline
 
 RULE = 'deny command="touch forbidden*"'
 

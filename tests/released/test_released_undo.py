@@ -12,11 +12,11 @@ from pathlib import Path
 import pytest
 
 from node.undo.stored_items import keep_budget_alone
-from tests.fakes.destroyed import make_busy_tree, picture, shell
-from tests.fakes.watched import Watched
 from tests.features.hooks.test_hook_saves import event
 from tests.released.installation import V0_3_0, V0_4_0, V0_5_0
 from tests.released.wheels import built
+from tests.support.fakes.destroyed import make_busy_tree, picture, shell
+from tests.support.fakes.watched import Watched
 
 UNHURRIED = """import sys
 from node.hooks import program, save_before_call as save, watchdog

@@ -5,11 +5,11 @@ from __future__ import annotations
 import time
 from pathlib import Path
 
-from tests.fakes.commands import PYTHONPATH
-from tests.fakes.transcripts import Codex, fake_uuid, write
 from tests.process.nodes import PROGRAM, open_network, until
 from tests.process.prompts import verb
 from tests.released.installation import V0_7_0, uncompiled
+from tests.support.fakes.commands import PYTHONPATH
+from tests.support.fakes.transcripts import Codex, fake_uuid, write
 
 
 def test_its_rows_become_one_and_both_ids_find_it(tmp_path: Path) -> None:

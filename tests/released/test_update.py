@@ -25,8 +25,6 @@ from node.base.system.build import compare
 from node.base.system.processes import parents, stat_fields
 from node.base.system.wheel import build_wheel
 from tests.effort import soak_only
-from tests.fakes.ports import free_port
-from tests.fakes.service_managers import ServiceManagers
 from tests.process.nodes import PROGRAM, Node, open_network, repository, until
 from tests.process.ssh_host import SshHost
 from tests.released.installation import RELEASED, V0_1_0, Installation, chosen, version_of
@@ -43,6 +41,8 @@ from tests.released.updates import (
     status,
     variant,
 )
+from tests.support.fakes.ports import free_port
+from tests.support.fakes.service_managers import ServiceManagers
 
 CRASHING = at_start('raise RuntimeError("on purpose")')
 HANGING = at_start("__import__('time').sleep(3600)")

@@ -28,11 +28,11 @@ from mesh.replica.replica import Replica
 from node.machines.backup.recovery import NOTE_S
 from node.machines.handshake import HandshakeFactory
 from node.tasks.state import store as task_store
-from tests.fakes.overlays import Relaying
 from tests.sim.clockwork import EPOCH_MS, HOST, Drawn
 from tests.sim.desk import Desk
 from tests.sim.disk import Crash, Disk, InlineDatabase
 from tests.sim.network import Station
+from tests.support.fakes.overlays import Relaying
 
 ARRIVALS_MAX = 64
 

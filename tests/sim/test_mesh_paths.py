@@ -10,9 +10,9 @@ from mesh.link.mux import BULK_WINDOW_BYTES, GROWTH_BYTES_MAX
 from mesh.overlay import peer_selection
 from mesh.overlay.relay_routes import SHARE_BURST_S, TOTAL_RATES
 from mesh.records.presence import PERIOD_S_MIN
-from tests.fakes.overlays import RELAY_BYTES_S
 from tests.sim.machine import Machine
 from tests.sim.scenes import connect, play_scene, until, way
+from tests.support.fakes.overlays import RELAY_BYTES_S
 
 
 class Flood:

@@ -11,10 +11,10 @@ import pytest
 
 from node.base.operations.call import Call
 from node.base.replies.requests import ApplyArgs, TaskArgs
-from tests.fakes.trees import write
 from tests.features.fleet import open_network
 from tests.process.jobs import job_models, with_agents
 from tests.process.nodes import Node, git, repository, until
+from tests.support.fakes.trees import write
 
 # As in tests/features.
 pytestmark = pytest.mark.filterwarnings("ignore:Async generator .* was garbage collected:ResourceWarning")

@@ -8,11 +8,11 @@ from contextlib import ExitStack, closing, contextmanager
 from dataclasses import dataclass
 from pathlib import Path
 
-from tests.fakes.ports import free_port
 from tests.process.nodes import Network, Node, repository, until
 from tests.process.prompts import name_answerers
 from tests.process.terminals import power_off
 from tests.soak.proxy import Proxy
+from tests.support.fakes.ports import free_port
 
 PATIENCE_S = 300.0
 """Deadline for what takes a moment; the machine may be very busy."""

@@ -17,8 +17,8 @@ from node.base.home.paths import find_home
 from node.base.system.late_keys import steady_ms
 from node.cli.client import call
 from node.hooks.command import hook_argv
-from tests.fakes.transcripts import Claude, claude_usage, process_note, start_of
 from tests.soak.fleet import PATIENCE_S, Machine
+from tests.support.fakes.transcripts import Claude, claude_usage, process_note, start_of
 
 TURNS = 2
 _COMMANDS = ("pytest -q tests/test_cart.py", "npm run build", "make lint", "cargo test --lib", "git status --short")

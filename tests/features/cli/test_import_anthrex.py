@@ -4,9 +4,9 @@ from __future__ import annotations
 
 from pathlib import Path
 
-from tests.fakes.anthrex_files import write_files
 from tests.features.fleet import open_network
 from tests.process.nodes import repository
+from tests.support.fakes.anthrex_files import write_files
 
 
 def test_a_profile_and_lessons_are_taken_over_but_no_command_without_a_typed_yes(tmp_path: Path) -> None:

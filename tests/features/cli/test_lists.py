@@ -8,10 +8,10 @@ from typing import Any
 
 import pytest
 
-from tests.fakes.windows import open_window
 from tests.features.fleet import open_fleet
 from tests.process.coordination import Fleet, Session, operate
 from tests.process.nodes import NEAR_S, Node, repository, until
+from tests.support.fakes.windows import open_window
 
 
 @pytest.fixture(scope="module")

@@ -10,11 +10,11 @@ from typing import Any
 import pytest
 
 from node.cli.client import NodeError
-from tests.fakes.windows import open_window
 from tests.features.fleet import open_fleet
 from tests.features.jobs.test_job_service import item_of, start, step
 from tests.process.coordination import Fleet, Session, operate
 from tests.process.nodes import NEAR_S, Node, repository, until
+from tests.support.fakes.windows import open_window
 
 AGENT = {"CLAUDECODE": "1"}
 

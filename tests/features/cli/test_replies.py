@@ -10,8 +10,8 @@ from tests.browser.fleet import ROUND_HALF_UP, Agent, shop, start_machines
 from tests.features.fleet import open_network
 from tests.process.nodes import until
 from tests.process.prompts import reply, verb
-from tests.reference.command_replies import COMMAND_REPLIES
-from tests.reference.replies import check_replies
+from tests.support.reference.command_replies import COMMAND_REPLIES
+from tests.support.reference.replies import check_replies
 
 
 def test_each_declared_reply_matches_a_real_one(tmp_path: Path) -> None:

@@ -8,11 +8,11 @@ from typing import Any
 
 import pytest
 
-from tests.fakes.chat_server import completion, open_chat_server, response
 from tests.features.fleet import open_fleet
 from tests.process.coordination import Fleet, Session, operate
 from tests.process.nodes import Node, git, repository, until
 from tests.process.prompts import name_answerers
+from tests.support.fakes.chat_server import completion, open_chat_server, response
 
 
 @pytest.fixture(scope="module")

@@ -5,10 +5,10 @@ from __future__ import annotations
 import shlex
 from pathlib import Path
 
-from tests.fakes.old_lines import WITH_SESSIONS
 from tests.features.fleet import open_fleet
 from tests.process.coordination import operate
 from tests.process.nodes import repository
+from tests.support.fakes.old_lines import WITH_SESSIONS
 
 
 def test_the_lines_of_claudectl_run_as_written(tmp_path: Path):

@@ -6,10 +6,10 @@ from collections.abc import Iterator
 
 import pytest
 
-from tests.fakes.agents import needs
 from tests.features.fleet import open_fleet
 from tests.process.coordination import Fleet, operate
 from tests.process.nodes import Node, repository, until
+from tests.support.fakes.agents import needs
 
 
 @pytest.fixture(scope="module")

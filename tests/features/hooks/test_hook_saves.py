@@ -11,9 +11,9 @@ import pytest
 
 from node.base.home.paths import find_home
 from node.hooks.unsaved import UNSAVED, note_names
-from tests.fakes.destroyed import make_busy_tree
 from tests.features.fleet import open_network
 from tests.process.nodes import ROOT, until
+from tests.support.fakes.destroyed import make_busy_tree
 
 UNHURRIED = "save.SAVE_S = save.HUNG_S = 600"
 

@@ -19,10 +19,10 @@ from mesh.base.clock import rfc3339
 from node.base.system.processes import start_time
 from node.hooks.gate.check import check_call
 from node.hooks.gate.compiled import read_compiled
-from tests.fakes.commands import Ran, call_here
-from tests.fakes.webhook import open_webhook
 from tests.features.fleet import open_network
 from tests.process.nodes import Network, Node, until
+from tests.support.fakes.commands import Ran, call_here
+from tests.support.fakes.webhook import open_webhook
 
 
 def start_pair(network: Network) -> tuple[Node, Node]:

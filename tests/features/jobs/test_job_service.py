@@ -9,12 +9,12 @@ from typing import Any
 import pytest
 
 from mesh.base.errors import MeshError
-from tests.fakes.ref_stores import store_of, stored_refs
-from tests.fakes.trees import write
 from tests.features.fleet import open_network
 from tests.process.nodes import Node, git, repository, until
 from tests.process.terminals import ask
-from tests.reference.replies import check_replies
+from tests.support.fakes.ref_stores import store_of, stored_refs
+from tests.support.fakes.trees import write
+from tests.support.reference.replies import check_replies
 
 AGENT = {"CLAUDECODE": "1"}
 

@@ -12,12 +12,12 @@ import pytest
 
 from node.cli.client import NodeError
 from node.learning.prompts.lesson_use import RETIRING_SESSIONS
-from tests.fakes.learner import run
-from tests.fakes.transcripts import Claude
 from tests.features.fleet import open_fleet
 from tests.process.lessons import curriculum, hook, lesson_with, wait_for_trigger
 from tests.process.nodes import Node, git, repository, until
 from tests.process.prompts import answer, name_answerers, verb
+from tests.support.fakes.learner import run
+from tests.support.fakes.transcripts import Claude
 
 ERROR = "unknown flag: --stat"
 

@@ -25,11 +25,11 @@ from mesh.replica.keystore import read_identity
 from mesh.replica.replica import Replica
 from node.base.home.paths import find_home
 from node.cli.client import call
-from tests.fakes.transcripts import Claude
 from tests.features.fleet import open_network
 from tests.process.lessons import accept, curriculum, hook
 from tests.process.nodes import Node, repository, until
 from tests.process.prompts import Session, answer, reply, verb
+from tests.support.fakes.transcripts import Claude
 
 
 def lessons(node: Node) -> dict[str, Any]:

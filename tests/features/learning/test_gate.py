@@ -12,10 +12,10 @@ import pytest
 from node.base.home.paths import control_address, find_home
 from node.hooks.client import NodeClient
 from node.hooks.protocol import hooks_address
-from tests.fakes.transcripts import Claude
 from tests.features.fleet import open_network
 from tests.process.nodes import NEAR_S, Network, Node, repository, until
 from tests.process.prompts import Session, answer, decisions, name_answerers, proposals, reply, verb
+from tests.support.fakes.transcripts import Claude
 
 ALLOWED = {"behavior": "allow"}
 

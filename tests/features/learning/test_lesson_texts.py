@@ -5,12 +5,12 @@ from pathlib import Path
 import pytest
 
 from node.cli.console import Console
-from tests.fakes.commands import call_here
 from tests.features.fleet import open_fleet, open_network
 from tests.features.learning.test_cures import ERROR, proposed
 from tests.process.lessons import lesson_with
 from tests.process.nodes import repository
 from tests.process.prompts import answer
+from tests.support.fakes.commands import call_here
 
 
 def test_a_proposal_is_shown_text_first_until_replaced(tmp_path: Path) -> None:

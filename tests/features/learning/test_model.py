@@ -4,12 +4,12 @@ from __future__ import annotations
 
 from pathlib import Path
 
-from tests.fakes.chat_server import open_chat_server
-from tests.fakes.screens import Terminal
 from tests.features.fleet import open_network
 from tests.process.learning.test_model import doctor, use
 from tests.process.nodes import repository, until
 from tests.process.prompts import Session, answer, decisions, reply
+from tests.support.fakes.chat_server import open_chat_server
+from tests.support.fakes.screens import Terminal
 
 
 def test_a_prompt_does_not_wait_for_the_model_and_the_first_answer_stands(tmp_path: Path) -> None:

@@ -11,12 +11,12 @@ from collections import Counter
 import pytest
 
 from node.base.journal.store import Entry
-from tests.fakes.commands import call_here
-from tests.fakes.journals import history, write_journal
-from tests.fakes.transcripts import Claude, claude_usage
 from tests.features.fleet import open_network
 from tests.process.nodes import Network, Node, repository, until
 from tests.process.prompts import Session, answer, proposals, reply, verb
+from tests.support.fakes.commands import call_here
+from tests.support.fakes.journals import history, write_journal
+from tests.support.fakes.transcripts import Claude, claude_usage
 
 DAY_MS = 86_400_000
 

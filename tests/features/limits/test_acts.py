@@ -8,13 +8,13 @@ from collections.abc import Iterator
 
 import pytest
 
-from tests.fakes.transcripts import Claude, claude_usage, stamp
 from tests.features.cli.test_names import is_paused
 from tests.features.fleet import open_fleet
 from tests.features.sessions.test_fleet import now_ms
 from tests.process.budgets import rules
 from tests.process.coordination import Fleet, Session, operate
 from tests.process.nodes import repository, until
+from tests.support.fakes.transcripts import Claude, claude_usage, stamp
 
 
 @pytest.fixture(scope="module")

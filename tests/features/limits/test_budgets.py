@@ -6,12 +6,12 @@ from collections.abc import Iterator
 
 import pytest
 
-from tests.fakes.webhook import open_webhook
 from tests.features.fleet import open_network
 from tests.process.budgets import Spender, items, rules
 from tests.process.nodes import Node, repository, until
 from tests.process.prompts import answer
 from tests.process.terminals import ask
+from tests.support.fakes.webhook import open_webhook
 
 
 def started(network, name: str) -> Node:

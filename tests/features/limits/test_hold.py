@@ -19,11 +19,11 @@ from node.base.peers.purposes import PURPOSE_OFFER
 from node.hooks.gate.pauses import PAUSES, read_brakes
 from node.sessions.sample import write_sample
 from node.tasks.requester.tracker import TaskTracker
-from tests.fakes.ports import free_port
 from tests.features.fleet import open_network
 from tests.process.budgets import Spender, items, rules
 from tests.process.nodes import Network, Node, repository, until
 from tests.process.terminals import ask
+from tests.support.fakes.ports import free_port
 
 AGENT = {"CLAUDECODE": "1"}
 

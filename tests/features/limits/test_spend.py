@@ -9,10 +9,10 @@ from collections.abc import Iterator
 
 import pytest
 
-from tests.fakes.transcripts import Claude, claude_usage
 from tests.features.fleet import open_network
 from tests.process.nodes import Network, Node, repository, until
 from tests.process.prompts import verb
+from tests.support.fakes.transcripts import Claude, claude_usage
 
 AGENT = """#!/bin/sh
 [ "$1" = -p ] || exit 0

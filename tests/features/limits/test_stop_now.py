@@ -25,13 +25,13 @@ from node.cli.shared.sessions.fleet_table import on_screen, status_of
 from node.limits.hold.stop import stop_all
 from node.sessions.processes import family
 from node.sessions.processes.family import ProcessFamily
-from tests.fakes.windows import open_window
 from tests.features.cli import test_names
 from tests.features.cli.test_names import AGENT, is_paused, row_of
 from tests.features.fleet import open_fleet
 from tests.process.coordination import Fleet, Session, operate
 from tests.process.leftovers import SharedFleet
 from tests.process.nodes import NEAR_S, Node, repository, until
+from tests.support.fakes.windows import open_window
 
 
 @pytest.fixture(scope="module")

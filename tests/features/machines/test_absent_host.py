@@ -4,10 +4,10 @@ from __future__ import annotations
 
 from pathlib import Path
 
-from tests.fakes.indexes import write_without_git
 from tests.features.fleet import open_fleet
 from tests.process.coordination import operate
 from tests.process.nodes import until
+from tests.support.fakes.indexes import write_without_git
 
 
 def test_the_owner_is_warned_until_the_host_has_the_new_index(tmp_path: Path) -> None:

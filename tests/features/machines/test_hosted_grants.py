@@ -4,9 +4,9 @@ from __future__ import annotations
 
 from pathlib import Path
 
-from tests.fakes.query_server import index_files
 from tests.features.fleet import open_fleet
 from tests.process.nodes import until
+from tests.support.fakes.query_server import index_files
 
 
 def test_it_lists_a_grant_once_and_drops_a_source_that_leaves(tmp_path: Path) -> None:

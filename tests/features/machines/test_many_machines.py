@@ -9,11 +9,11 @@ import pytest
 
 from mesh.base.clock import Now
 from mesh.link.handshake import discovery_tag
-from tests.fakes.screens import Terminal
 from tests.features.fleet import open_network
 from tests.features.machines.test_introductions import only_item, rights
 from tests.process.nodes import Network, Node, until
 from tests.process.terminals import ask
+from tests.support.fakes.screens import Terminal
 
 ASKS = ["ask", "ask", "ask", "no", "no"]
 MINE = "Whose machine is it?", "\n"

@@ -10,12 +10,12 @@ import pytest
 
 from node.cli.console import Console
 from node.undo.store import list_copies
-from tests.fakes.destroyed import shell
-from tests.fakes.ref_stores import store_of
-from tests.fakes.watched import Watched
 from tests.features.fleet import open_fleet, open_network
 from tests.process.coordination import Fleet
 from tests.process.nodes import Node, git, repository, until
+from tests.support.fakes.destroyed import shell
+from tests.support.fakes.ref_stores import store_of
+from tests.support.fakes.watched import Watched
 
 BUILD = ("--", "sh", "-c", "mkdir -p dist; seq 400000 > dist/app")
 

@@ -6,11 +6,11 @@ from collections.abc import Iterator
 
 import pytest
 
-from tests.fakes.screens import Terminal
 from tests.features.fleet import open_fleet
 from tests.process.coordination import Fleet
 from tests.process.nodes import START_S, Node, until
 from tests.process.terminals import needs_tmux
+from tests.support.fakes.screens import Terminal
 
 
 @pytest.fixture(scope="module")

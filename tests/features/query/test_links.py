@@ -15,12 +15,12 @@ from node.cli.commands.share.link_checks import answers
 from node.cli.console import Console
 from query.server.address import is_served, read_address
 from query.server.self_signed import keep_certificate
-from tests.fakes.indexes import commit
-from tests.fakes.ports import free_port
 from tests.features.fleet import open_network
 from tests.process.nodes import Node, Ran, until
 from tests.process.query.test_doctor_and_node_server import START_S, wait_answer, warning
 from tests.process.query.test_link_upkeep import ADD, index_kettle
+from tests.support.fakes.indexes import commit
+from tests.support.fakes.ports import free_port
 
 END = ("share", "remove", "--outsider", "kettle")
 

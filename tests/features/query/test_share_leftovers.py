@@ -11,13 +11,13 @@ import pytest
 
 from mesh.base.clock import read_clock
 from query.server.address import is_served
-from tests.fakes.ports import free_port
 from tests.features.fleet import open_network
 from tests.features.query.test_links import typed
 from tests.lan.fleet_life import printed
 from tests.process.nodes import Node, Ran, git, repository, until
 from tests.process.query.test_link_upkeep import index_kettle
 from tests.process.terminals import ask
+from tests.support.fakes.ports import free_port
 
 
 @dataclass

@@ -16,10 +16,10 @@ import pytest
 from node.base.home.paths import find_home
 from node.cli.client import call
 from node.hooks.command import hook_argv
-from tests.fakes.transcripts import Claude, process_note, stamp, start_of
 from tests.features.fleet import open_network
 from tests.process.nodes import Network, Node, git, repository, until
-from tests.reference.replies import check_replies
+from tests.support.fakes.transcripts import Claude, process_note, stamp, start_of
+from tests.support.reference.replies import check_replies
 
 CANARY = "zebrafinch"
 TOKEN = "ghp_" + "a1B2c3D4e5F6" * 3

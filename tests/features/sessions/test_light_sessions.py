@@ -7,12 +7,12 @@ from typing import Any
 
 import pytest
 
-from tests.fakes.transcripts import Codex, compact, stamp
 from tests.features.fleet import open_fleet
 from tests.features.sessions.test_fleet import CANARY, now_ms, write_session
 from tests.process.budgets import rules
 from tests.process.coordination import Fleet, Session, operate
 from tests.process.nodes import Node, repository, until
+from tests.support.fakes.transcripts import Codex, compact, stamp
 
 
 @pytest.fixture(scope="module")

@@ -12,11 +12,11 @@ from xml.etree import ElementTree
 
 import pytest
 
-from tests.fakes.conversation import KEY, shop_session
-from tests.fakes.transcripts import Claude, Codex
 from tests.features.fleet import open_network
 from tests.features.sessions.test_fleet import Agent, now_ms
 from tests.process.nodes import Network, Node, repository, until
+from tests.support.fakes.conversation import KEY, shop_session
+from tests.support.fakes.transcripts import Claude, Codex
 
 SKILL = "---\nname: deploy\ndescription: Deploys the shop\n---\nRun scripts/go.sh\n"
 REPEATED = "Run the linter and fix what it finds"

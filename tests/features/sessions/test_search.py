@@ -8,11 +8,11 @@ from typing import Any
 
 import pytest
 
-from tests.fakes.conversation import KEY
-from tests.fakes.transcripts import Claude, Codex, fake_uuid
 from tests.features.fleet import open_network
 from tests.features.sessions.test_fleet import Agent, now_ms
 from tests.process.nodes import Node, repository, until
+from tests.support.fakes.conversation import KEY
+from tests.support.fakes.transcripts import Claude, Codex, fake_uuid
 
 DAY_MS = 86_400_000
 OLD, CODEX = "3f1c9a52-0000-4000-8000-000000000001", fake_uuid("count")

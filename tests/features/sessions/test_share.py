@@ -16,11 +16,11 @@ from mesh.records.kinds import SESSION as SESSION_KIND
 from mesh.replica.store import records_of
 from node.base.home.paths import find_home
 from node.cli.client import NodeError, call
-from tests.fakes.http_client import Client
-from tests.fakes.transcripts import claude_usage
 from tests.features.fleet import open_network
 from tests.features.sessions.test_fleet import Agent
 from tests.process.nodes import Network, Node, git, repository, until
+from tests.support.fakes.http_client import Client
+from tests.support.fakes.transcripts import claude_usage
 
 PROJECT, SESSION, QUESTION = "canary-project", "canary-session", "how are prices rounded?"
 GUIDE = "# Shop\n\n## How prices are rounded\n\nPrices are whole cents, rounded half up, says canary-quote.\n"

@@ -20,10 +20,10 @@ from node.tasks.several.plan import MACHINES_MAX
 from node.tasks.state.events import CancelAsked
 from node.tasks.worker.capacity import CapacityServer
 from node.tasks.worker.server import TaskServer
-from tests.fakes.overlays import until as until_true
 from tests.features.fleet import open_network
 from tests.process.coordination import operate
 from tests.process.nodes import Node, repository, until
+from tests.support.fakes.overlays import until as until_true
 
 AGENT = """#!/bin/sh
 [ "$1" = -p ] || exit 0

@@ -16,8 +16,8 @@ import pytest
 from node.base.pieces import LARGE_FILE_BYTES
 from node.tasks.requester import extra_store
 from tests.effort import soak_only
-from tests.fakes.trees import write
 from tests.features.tasks.test_whole_folder import Person, machines, person
+from tests.support.fakes.trees import write
 
 __all__ = ["machines", "person"]
 TSC = shutil.which("tsc", path=f"{os.environ.get('HIVEMESH_AGENTS')}/node_modules/.bin:{os.environ['PATH']}")

@@ -16,11 +16,11 @@ from node.base.git.untracked import UNTRACKED_BYTES_MAX
 from node.tasks.requester import mover
 from node.tasks.space import declined
 from tests.effort import soak_only
-from tests.fakes.trees import write
 from tests.features.fleet import open_network
 from tests.features.tasks.test_chosen_files import AGENT, has_trace
 from tests.features.tasks.test_whole_folder import Person, person
 from tests.process.nodes import Node, git, until
+from tests.support.fakes.trees import write
 from tests.unit.node.tasks.requester.test_whole_folder_choice import put, tarred, zipped
 
 __all__ = ["person"]

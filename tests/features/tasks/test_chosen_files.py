@@ -14,10 +14,10 @@ from node.base.git.untracked import UNTRACKED_BYTES_MAX
 from node.tasks.requester.withheld_copies import SEARCHED_BYTES_MAX
 from node.tasks.space import declined
 from node.tasks.worker.workspace_parts import WORKSPACE
-from tests.fakes.trees import write
 from tests.features.fleet import open_network
 from tests.features.tasks.test_whole_folder import Person, person
 from tests.process.nodes import Node, Ran, until
+from tests.support.fakes.trees import write
 
 __all__ = ["person"]
 AGENT = """#!/usr/bin/env python3

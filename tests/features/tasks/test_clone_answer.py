@@ -9,8 +9,8 @@ import pytest
 
 from node.base.home.paths import find_home
 from node.cli.client import NodeError, call
-from tests.fakes.trees import write
 from tests.features.tasks.test_whole_folder import Person, machines, person
+from tests.support.fakes.trees import write
 
 __all__ = ["machines", "person"]
 AGENT = {"CLAUDECODE": "1"}

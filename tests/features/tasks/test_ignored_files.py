@@ -18,9 +18,9 @@ from node.base.home.paths import find_home
 from node.cli.client import NodeError, call
 from node.tasks.state.ignored_files import HASHED_BYTES_MAX
 from tests.effort import soak_only
-from tests.fakes.trees import write
 from tests.features.fleet import open_network
 from tests.process.nodes import Node, Ran, git, repository, until
+from tests.support.fakes.trees import write
 
 
 @dataclass

@@ -9,9 +9,9 @@ from pathlib import Path
 import pytest
 
 from node.tasks.requester import extra_store
-from tests.fakes.trees import write
 from tests.features.tasks.test_whole_folder import Person, machines, person
 from tests.process.nodes import until
+from tests.support.fakes.trees import write
 
 __all__ = ["machines", "person"]
 DATA = {"data/a": "walrus-a", "data/deep/b": "walrus-b", "src/a.o": "walrus-o"}

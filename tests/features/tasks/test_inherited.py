@@ -14,10 +14,10 @@ from pathlib import Path
 import pytest
 
 from tests.effort import soak_only
-from tests.fakes.trees import write
 from tests.features.fleet import open_network
 from tests.features.tasks.test_ignored_files import Fleet
 from tests.process.nodes import until
+from tests.support.fakes.trees import write
 
 BUILDS = {
     "dist": ("dist/js/app.js", ":"),

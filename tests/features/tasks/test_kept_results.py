@@ -11,10 +11,10 @@ import pytest
 from node.base import replies
 from node.base.home.paths import find_home
 from node.cli.client import call
-from tests.fakes.ref_stores import store_of, stored_refs
-from tests.fakes.watched import Watched
 from tests.features.fleet import open_fleet
 from tests.process.nodes import Node, git, repository
+from tests.support.fakes.ref_stores import store_of, stored_refs
+from tests.support.fakes.watched import Watched
 
 
 @pytest.fixture(scope="module")

@@ -16,11 +16,11 @@ import trio
 from node.cli.console import Console
 from node.tasks.gc import sweep_old
 from node.tasks.space.keeper import SpaceKeeper
-from tests.fakes.months import ShiftedClock
 from tests.features.fleet import open_network
 from tests.features.tasks.test_left_files import Pair, with_project
 from tests.process.nodes import until
 from tests.process.terminals import needs_tmux
+from tests.support.fakes.months import ShiftedClock
 
 CleanUp = Callable[[], None]
 Keepers = dict[Path, tuple[SpaceKeeper, Any, trio.lowlevel.TrioToken]]

@@ -13,10 +13,10 @@ from pathlib import Path
 import pytest
 
 from node.cli.console import Console
-from tests.fakes.trees import write
 from tests.features.fleet import open_network
 from tests.features.tasks.test_ignored_files import Fleet
 from tests.process.nodes import git
+from tests.support.fakes.trees import write
 
 pytestmark = pytest.mark.skipif(not shutil.which("bwrap"), reason="needs bubblewrap")
 PATH = "/usr/bin:/bin"

@@ -11,11 +11,11 @@ import pytest
 
 from node.base.home.paths import find_home
 from node.cli.client import NodeError, call
-from tests.fakes.trees import write
 from tests.features.fleet import open_network
 from tests.features.machines.test_introductions import follow, rights
 from tests.features.machines.test_many_machines import join, typed
 from tests.process.nodes import Node, repository, until
+from tests.support.fakes.trees import write
 
 SECRET = "DB_PASSWORD=hunter2-of-the-shop\n"
 RUN = ("--no-setup", "--", "cat", ".env")

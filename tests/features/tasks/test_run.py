@@ -20,7 +20,7 @@ from tests.process.coordination import home_of
 from tests.process.nodes import Network, Node, git, repository, until
 from tests.process.prompts import verb
 from tests.process.shapes import check
-from tests.reference.replies import check_replies
+from tests.support.reference.replies import check_replies
 
 
 @dataclass

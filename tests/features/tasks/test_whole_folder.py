@@ -17,9 +17,9 @@ import pytest
 from node.cli.console import Console
 from node.tasks.requester import folder_search
 from node.tasks.requester.whole_folder import FOLDER_BYTES_MAX
-from tests.fakes.trees import write
 from tests.features.fleet import open_network
 from tests.process.nodes import Node, Ran, git, repository, until
+from tests.support.fakes.trees import write
 
 
 @dataclass

@@ -11,13 +11,13 @@ import pytest
 
 from node.base.home.paths import find_home
 from node.cli.client import NodeError, call
-from tests.fakes.phones import Authority, Visitor, events
-from tests.fakes.ports import free_port
-from tests.fakes.transcripts import Claude
 from tests.features.fleet import open_network
 from tests.features.sessions.test_fleet import CANARY, TOKEN, now_ms, write_session
 from tests.process.nodes import Network, Node, until
 from tests.process.prompts import Session, name_answerers, reply, verb
+from tests.support.fakes.phones import Authority, Visitor, events
+from tests.support.fakes.ports import free_port
+from tests.support.fakes.transcripts import Claude
 
 HOSTS = ("127.0.0.1", "laptop.example.test")
 

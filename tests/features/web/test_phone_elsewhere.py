@@ -6,11 +6,11 @@ from collections.abc import Iterator
 
 import pytest
 
-from tests.fakes.phones import Visitor
 from tests.features.fleet import open_network
 from tests.features.web.test_phone import World, refusal, start_fleet
 from tests.process.nodes import until
 from tests.process.prompts import verb
+from tests.support.fakes.phones import Visitor
 
 PHONE = ("dashboard", "phone")
 

@@ -7,13 +7,13 @@ from collections.abc import Iterator
 import pytest
 
 from node.web.tokens import CONSENTS, ORDINARY_ONLY, Token
-from tests.fakes.phones import Visitor
 from tests.features.fleet import open_network
 from tests.features.limits.test_budgets import item_of, session, verdict
 from tests.features.web.test_phone import World, answer, start_fleet
 from tests.process.budgets import Spender, rules
 from tests.process.nodes import until
 from tests.process.prompts import name_answerers
+from tests.support.fakes.phones import Visitor
 
 LIMIT = "limit usd=3 per=session then=pause"
 

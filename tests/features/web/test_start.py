@@ -13,15 +13,15 @@ import pytest
 from node.web.actions import answer_refusal
 from node.web.start_routes import sandboxed_answer
 from node.web.tokens import ORDINARY_ONLY, Token
-from tests.fakes.checkouts import write
-from tests.fakes.phones import Visitor
-from tests.fakes.transcripts import Claude
 from tests.features.fleet import open_network
 from tests.features.sessions.test_fleet import now_ms, write_session
 from tests.features.web.test_phone import World, start_fleet
 from tests.process.nodes import git, repository, until
 from tests.process.prompts import name_answerers, verb
 from tests.process.terminals import needs_tmux, picture, power_off, row_of, wait_for
+from tests.support.fakes.checkouts import write
+from tests.support.fakes.phones import Visitor
+from tests.support.fakes.transcripts import Claude
 
 pytestmark = needs_tmux
 

@@ -16,14 +16,14 @@ import pytest
 from openapi_schema_validator import validate as validate_reply
 
 from tests.browser.fleet import Agent, shop, start_machines, wait_task
-from tests.fakes.checkouts import write
-from tests.fakes.http_client import Client
 from tests.features.fleet import open_network
 from tests.features.web.test_wrapped_routes import ROUTES
 from tests.process.nodes import NEAR_S, Network, Node, git, repository, until
 from tests.process.prompts import Session, reply, verb
 from tests.process.terminals import needs_tmux, new, power_off, row_of
-from tests.reference.replies import check_replies
+from tests.support.fakes.checkouts import write
+from tests.support.fakes.http_client import Client
+from tests.support.reference.replies import check_replies
 
 needs_curl = pytest.mark.skipif(not shutil.which("curl"), reason="needs curl")
 KEY = "ghp_" + "aB3dE5fG7h" * 4

@@ -20,9 +20,9 @@ from query.server.mcp.protocol import VERSION, Reply
 from query.server.mcp.tools import TOOLS
 from query.server.refusals import RefusalLog
 from query.server.service import Client, NotFound, QueryService
-from tests.fakes.mcp_messages import headers, message
 from tests.fuzz.fixed import folder
 from tests.fuzz.target import OPEN, Target
+from tests.support.fakes.mcp_messages import headers, message
 
 KEY = bytes(32)
 VALUES = st.recursive(

@@ -10,8 +10,8 @@ from node.cli.commands.self.imports.anthrex_files import (
     settings_of,
 )
 from node.jobs.plan.edits import apply_edits_untrusted
-from tests.fakes.anthrex_files import CONFIG, EDITS, LESSONS, PROFILE
 from tests.fuzz.target import Target
+from tests.support.fakes.anthrex_files import CONFIG, EDITS, LESSONS, PROFILE
 
 
 def _keys(data: bytes) -> None:

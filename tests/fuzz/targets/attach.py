@@ -10,8 +10,8 @@ from node.cli.commands.terminal.output_filter import OutputFilter, styled_text_u
 from node.terminals.attach.copies import last_copy_untrusted
 from node.terminals.attach.scrollback import Scrollback, parse_capture_untrusted
 from node.terminals.tmux import TmuxFailed
-from tests.fakes.sequences import ALLOWED, FORBIDDEN
 from tests.fuzz.target import Target
+from tests.support.fakes.sequences import ALLOWED, FORBIDDEN
 
 _DANGEROUS = re.compile(r"[\x05\x80-\x9f]|\x1b[PX^_kZc]|\x1b\](?!2;)|\x1b\[[?>=]?[0-9;$]*[cnpxyi]")
 _LINK = re.compile(rb"\x1b\]8;(?:id=[\w-]+)?;(?i:https?://[!-~]+)?\x1b\\")

@@ -5,7 +5,7 @@ from __future__ import annotations
 from query.indexing.extract.code.languages import LANGUAGES, extract_untrusted, language_of
 from query.search.spans import HEADING_CHARS_MAX, SPAN_BYTES_MAX
 from tests.fuzz.target import Target
-from tests.oracles.code_samples import SAMPLES
+from tests.support.oracles.code_samples import SAMPLES
 
 NAMES = list(LANGUAGES)
 

@@ -7,8 +7,8 @@ from hypothesis import strategies as st
 from node.hooks.gate.check import check_call
 from node.hooks.gate.compiled import compile_rules
 from node.hooks.gate.rules.repository_file import parse_file_untrusted
-from tests.fakes.gate import corpus
 from tests.fuzz.target import Target
+from tests.support.fakes.gate import corpus
 
 RULES = compile_rules(['deny command="git push --force*"', "ask path=a/**", "deny url=a.org", 'allow command="ls *"'])
 WORDS = sorted(

@@ -11,8 +11,8 @@ from node.coordination.handoffs.attachment import Attachment, attachment_untrust
 from node.coordination.handoffs.context import Context, Pause, parse_context_untrusted
 from node.coordination.handoffs.summaries import parse_route_untrusted
 from node.jobs.supervisor_mail import step_of_untrusted
-from tests.fakes.chat_server import completion
 from tests.fuzz.target import Target
+from tests.support.fakes.chat_server import completion
 
 _DATA = Attachment("one", "a" * 40, "b" * 40, "/shop", "refs/hivemesh/handoff/1-a", ("a.py",), 1, (1, 2), "c" * 32)
 _CONTEXT = Context(

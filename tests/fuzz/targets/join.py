@@ -11,9 +11,9 @@ from mesh.join.protocol import Issuer, Joiner, JoinGrant, invite_of_untrusted
 from mesh.join.short_code import address_payload, read_code_untrusted, slot_payload, write_code, write_words
 from mesh.records.invite import InviteBody, OpenInvite, read_link_untrusted, write_link
 from mesh.records.kinds import Role
-from tests.fakes.meshes import NOW, NOW_S, Drawn
 from tests.fuzz.fixed import GATE, MESH, MINI
 from tests.fuzz.target import Target
+from tests.support.fakes.meshes import NOW, NOW_S, Drawn
 
 INVITE = InviteBody(
     1,

@@ -28,10 +28,10 @@ from mesh.link.transport import SUBPROTOCOL
 from mesh.link.upgrade import read_notice_untrusted, read_request_untrusted, write_hello
 from mesh.link.websocket import FrameBuffer
 from mesh.overlay.relay_transport import CircuitPipe
-from tests.fakes.channels import FakeNetwork
-from tests.fakes.meshes import NOW
 from tests.fuzz.fixed import GATE, MINI, RECORD, SESSION, initiator, responder
 from tests.fuzz.target import Target, chunked, chunks_of
+from tests.support.fakes.channels import FakeNetwork
+from tests.support.fakes.meshes import NOW
 from tests.unit.mesh.link.test_upgrade import head
 
 

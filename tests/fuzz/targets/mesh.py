@@ -63,9 +63,9 @@ from mesh.replica.store import put_secret
 from mesh.replica.sync import control_only
 from node.base.messages import hole_punch
 from node.machines.offline_root import learn_untrusted
-from tests.fakes.meshes import NOW, NOW_S, Drawn
 from tests.fuzz.fixed import GATE, MEMBERS, MESH, MINI, PRESENCE, RECORD, SESSION, opened
 from tests.fuzz.target import Target, chunked, chunks_of
+from tests.support.fakes.meshes import NOW, NOW_S, Drawn
 from tests.unit.mesh.replica.test_reconcile import Shelf, item
 
 # Records --------------------------------------------------------------------------------------------------------

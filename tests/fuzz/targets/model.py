@@ -3,8 +3,8 @@
 from __future__ import annotations
 
 from node.learning.model.chat import parse_models_untrusted, parse_reply_untrusted
-from tests.fakes.chat_server import YES, completion
 from tests.fuzz.target import Target
+from tests.support.fakes.chat_server import YES, completion
 
 MODEL = {
     "node.learning.model.chat.parse_reply_untrusted": Target(

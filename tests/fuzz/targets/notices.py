@@ -15,8 +15,8 @@ from node.hooks.gate.rules.claudectl_file import parse_lines_untrusted
 from node.hooks.gate.rules.claudectl_import import convert_untrusted
 from node.inbox.notices.notices import sent_untrusted
 from node.web.push.send import RETRY_AFTER_S_MAX, reply_untrusted, subscription_untrusted
-from tests.fakes.push_service import KEYS
 from tests.fuzz.target import Target
+from tests.support.fakes.push_service import KEYS
 
 _KEYS = st.sampled_from(
     ["rules", "rules.a", "hooks.on_idle", "webhook.url", "webhook.events", "deny.commands", "deny.tools", "notify"]

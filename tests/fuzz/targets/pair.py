@@ -8,10 +8,10 @@ from mesh.base.codec import encode
 from mesh.join.protocol import JoinKeys
 from mesh.join.sas import ROLES, Introduction, KeyAgreement, SasInitiator, SasResponder, instances_untrusted
 from mesh.records.invite import write_link
-from tests.fakes.meshes import Drawn
 from tests.fuzz.fixed import MESH
 from tests.fuzz.target import Target
 from tests.fuzz.targets.join import INVITE
+from tests.support.fakes.meshes import Drawn
 
 STUDIO = Introduction("studio", MESH.mesh, MESH.founder.key.public, "ana", 1, False, True)
 FRESH = Introduction("mini", bytes(16), bytes(32), "ana", 2, True, True)

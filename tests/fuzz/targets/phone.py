@@ -10,8 +10,8 @@ from pathlib import Path
 from node.base.system.retry_after import retry_after_ms_untrusted
 from node.machines.certificates.certificate import claims_untrusted
 from node.web.phone_access.devices import uses_untrusted
-from tests.fakes.phones import Authority
 from tests.fuzz.target import Target
+from tests.support.fakes.phones import Authority
 
 
 def _certificate() -> bytes:

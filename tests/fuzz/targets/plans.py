@@ -9,8 +9,8 @@ from node.jobs.plan.errors import Problem
 from node.jobs.plan.grammar import parse_plan_untrusted
 from node.jobs.plan.profile import Profile
 from node.jobs.plan.render import to_toml
-from tests.fakes.plans import GOAL, PLANS
 from tests.fuzz.target import Target
+from tests.support.fakes.plans import GOAL, PLANS
 
 _SOUND = tuple(text.encode() for text in PLANS)
 

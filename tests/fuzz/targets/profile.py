@@ -30,8 +30,8 @@ from node.tasks.environment.services import service_ports_untrusted
 from node.tasks.state.failure_clues import find_clues_untrusted
 from node.tasks.worker.install_outcomes import format_outcomes, parse_outcomes_untrusted
 from node.tasks.worker.server import is_valid_auto_setup
-from tests.fakes import ci_files
 from tests.fuzz.target import Target
+from tests.support.fakes import ci_files
 
 _CI = (ci_files.WORKFLOW.encode(), ci_files.GITLAB.encode())
 _PROJECT = (

@@ -18,9 +18,9 @@ from mesh.replica.keystore import Identity
 from mesh.replica.promotion import PROMOTION_MESSAGES, OwnerKey, OwnerKeyReceiver
 from mesh.replica.replica import Replica
 from mesh.replica.rotate_key import ROTATION_MESSAGES, Acknowledged, KeyRotation, Successor
-from tests.fakes.meshes import NOW, NOW_S, Drawn, Machine
 from tests.fuzz.fixed import MEMBERS, MESH, MINI, folder, opened
 from tests.fuzz.target import Target
+from tests.support.fakes.meshes import NOW, NOW_S, Drawn, Machine
 
 NEXT = SigningKey(Drawn("next")(32))
 SIGNED = sign_owner(MESH.ana, MESH.mesh, MINI.node, NEXT.public)

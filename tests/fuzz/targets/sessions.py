@@ -24,9 +24,9 @@ from node.sessions.publishing.session_records import remote_bodies_untrusted
 from node.sessions.search.ranking import added, score
 from node.sessions.status.summary import SessionBody, body_untrusted, fleet_row
 from node.sessions.transcripts.transcript_state import TranscriptReducer
-from tests.fakes.transcripts import Claude, Codex, process_note
 from tests.fuzz.target import Target
-from tests.homes import RECORDED
+from tests.support.fakes.transcripts import Claude, Codex, process_note
+from tests.support.homes import RECORDED
 
 FORMATS = {name: sessions_of(name) for name in NAMES if sessions_of(name).roots}
 PARSERS = {agent: form.parse for agent, form in FORMATS.items()}

@@ -14,8 +14,8 @@ from node.base.messages.steps import HomeFile, StepFiles, StepReport
 from node.jobs.work.model import parse_judgement_untrusted, parse_usage_untrusted
 from node.tasks.agent.config import read_config_untrusted
 from node.tasks.step.step_files import read_files_untrusted, read_report_untrusted
-from tests.fakes.chat_server import completion
 from tests.fuzz.target import Target
+from tests.support.fakes.chat_server import completion
 
 
 def _step_files(data: bytes) -> None:

@@ -251,7 +251,7 @@ def take_head(data: bytes) -> None:
 
 _RECORDED = [
     line
-    for path in sorted(Path(__file__).parents[2].glob("vectors/tasks/*.jsonl"))
+    for path in sorted(Path(__file__).parents[2].glob("support/vectors/tasks/*.jsonl"))
     for line in path.read_bytes().splitlines(keepends=True)[-4:]
 ]
 

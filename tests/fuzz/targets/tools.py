@@ -9,8 +9,8 @@ from node.base.system.fast_json import dumps
 from node.cli.commands.slash import parse_arguments_untrusted
 from node.hooks.mcp.protocol import Request, ToolCall, parse_answer_untrusted, parse_message_untrusted
 from node.hooks.mcp.tools import OPERATIONS
-from tests.fakes.mcp_client import call_line
 from tests.fuzz.target import Target
+from tests.support.fakes.mcp_client import call_line
 
 
 def handle(data: bytes) -> None:

@@ -7,11 +7,11 @@ import shutil
 import sys
 from unittest import mock
 
-from tests.fakes import scripted_agent
 from tests.manual.blocks import PAGES
 from tests.manual.reader import Reader
 from tests.manual.scenes import alone, found, scene
 from tests.process.jobs import PLANNER, WRITER, Rule, job_models, letter
+from tests.support.fakes import scripted_agent
 
 _PLAN = """decided = ["per account, not per address"]
 out_of_scope = ["captcha"]

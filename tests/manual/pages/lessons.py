@@ -2,9 +2,9 @@
 
 from __future__ import annotations
 
-from tests.fakes.learner import run
 from tests.manual.reader import Reader
 from tests.manual.scenes import alone, past_session, scene, transcript
+from tests.support.fakes.learner import run
 
 
 @scene("guides/lessons.md")

@@ -2,9 +2,9 @@
 
 from __future__ import annotations
 
-from tests.fakes.webhook import open_webhook
 from tests.manual.reader import DETACH, Reader
 from tests.manual.scenes import alone, past_session, scene, vpn
+from tests.support.fakes.webhook import open_webhook
 
 
 @scene("guides/screens-and-notices.md")

@@ -4,9 +4,9 @@ from __future__ import annotations
 
 from pathlib import Path
 
-from tests.fakes.watched import Watched
 from tests.manual.reader import Reader
 from tests.manual.scenes import scene
+from tests.support.fakes.watched import Watched
 
 
 @scene("guides/undo.md")

@@ -11,12 +11,12 @@ from pathlib import Path
 import pytest
 
 from node.tasks.launcher.executor_handle import read_executor_process
-from tests.fakes.agents import needs
 from tests.process.as_on_macos import FILES_MAX, Mac, make_copy
 from tests.process.jobs import Fleet, job_models, kill_tasks, with_agents
 from tests.process.nodes import repository, until
 from tests.process.terminals import ask, enter, needs_tmux, new, open_terminal_network, row_of, tmux, wait_for
 from tests.released.installation import Environment
+from tests.support.fakes.agents import needs
 
 MAKEFILE = f"""\
 all:
@@ -28,7 +28,7 @@ all:
 
 @pytest.fixture(scope="module")
 def program(tmp_path_factory):
-    """The copy's ``hivemesh``, on a Python that has the cache of ``tests/startup`` in spite of ``-E``."""
+    """The copy's ``hivemesh``, on a Python that has the cache of ``tests/support/startup`` in spite of ``-E``."""
     (environment := Environment(tmp_path_factory.mktemp("python"))).create()
     python = str(environment.program.with_name("python"))
     return tuple(python if word == sys.executable else word for word in make_copy(tmp_path_factory.mktemp("copy")))

@@ -7,7 +7,7 @@ import subprocess
 import sys
 from pathlib import Path
 
-from tests.fakes.commands import PYTHONPATH
+from tests.support.fakes.commands import PYTHONPATH
 
 NODE_THAT_SYNCS = """
 import os, sys

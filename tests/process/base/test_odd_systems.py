@@ -6,8 +6,8 @@ import sys
 
 import trio
 
-from tests.fakes.launched import real_sandbox
 from tests.process.nodes import open_network, repository
+from tests.support.fakes.launched import real_sandbox
 
 
 def after(code: str) -> tuple[str, str]:
@@ -21,7 +21,7 @@ def test_tasks_run_with_and_without_a_sandbox_on_a_python_without_the_optional_n
         laptop, mini = network.node("laptop"), network.node("mini")
         mini.settings = 'runs = "mine"\n'
         for node in (laptop, mini):
-            node.program = (sys.executable, "-m", "tests.fakes.lean_python")
+            node.program = (sys.executable, "-m", "tests.support.fakes.lean_python")
             node.up()
         network.pair(laptop, mini)
         shop, script = repository(laptop), f"cat a.txt; test -e {mini.home}/config.toml && echo outside; exit 3"

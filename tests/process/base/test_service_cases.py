@@ -8,9 +8,9 @@ from pathlib import Path
 
 import pytest
 
-from tests.fakes.service_managers import ServiceManagers
 from tests.process.nodes import Node
 from tests.process.troubles import SYSTEM_PATH, open_clinic, patient, rows
+from tests.support.fakes.service_managers import ServiceManagers
 
 
 @pytest.fixture

@@ -10,10 +10,10 @@ import trio
 from node.base.system.process_terminal import tty_of
 from node.cli.commands.doctor.agent_checks import check_window
 from node.terminals.reach.focus import focus
-from tests.fakes.commands import call_here
-from tests.fakes.windows import PLAIN, open_window
 from tests.process.nodes import repository, until
 from tests.process.troubles import open_clinic, patient, program
+from tests.support.fakes.commands import call_here
+from tests.support.fakes.windows import PLAIN, open_window
 
 ANSWERS = {
     "kitty": ({"KITTY_WINDOW_ID": "1"}, "kitty", '[{"tabs": [{"windows": [{"id": 7, "pid": PID}]}]}]'),

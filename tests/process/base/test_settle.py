@@ -14,7 +14,7 @@ from tests.process import coordination, nodes
 from tests.process.coordination import operate
 from tests.process.nodes import Network, open_network, repository, until
 from tests.process.settle import settle, try_to_settle
-from tests.queue.time_out import TimedOut
+from tests.support.queue.time_out import TimedOut
 
 
 def test_another_machine_shows_each_change_at_the_first_look(tmp_path: Path) -> None:

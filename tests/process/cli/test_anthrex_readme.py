@@ -11,12 +11,12 @@ from typing import Any
 
 import pytest
 
-from tests.fakes.agents import needs
-from tests.fakes.anthrex_files import EDITS
 from tests.process.jobs import PLANNER, WRITER, Fleet, letter, open_job_fleet
 from tests.process.nodes import git, until
 from tests.process.terminals import picture, power_off, row_of
 from tests.process.tui import Window, open_window
+from tests.support.fakes.agents import needs
+from tests.support.fakes.anthrex_files import EDITS
 
 pytestmark = needs("tmux")
 AGENTS_S = 180

@@ -25,15 +25,15 @@ import pytest
 
 from node.base.home.lock import lock_holder
 from node.cli.commands.doctor import drill
-from tests.fakes.chat_server import completion, open_chat_server, response
-from tests.fakes.commands import call_here
-from tests.fakes.old_lines import README_RULES
-from tests.fakes.plans import CLAUDECTL_JSON, CLAUDECTL_TOML
-from tests.fakes.ports import free_port
-from tests.fakes.screens import Terminal
 from tests.process.coordination import AgentProcess, Session, home_of, operate
 from tests.process.jobs import PLANNER, WRITER, Fleet, letter, open_job_fleet, with_agents
 from tests.process.nodes import NEAR_S, Node, Ran, until
+from tests.support.fakes.chat_server import completion, open_chat_server, response
+from tests.support.fakes.commands import call_here
+from tests.support.fakes.old_lines import README_RULES
+from tests.support.fakes.plans import CLAUDECTL_JSON, CLAUDECTL_TOML
+from tests.support.fakes.ports import free_port
+from tests.support.fakes.screens import Terminal
 
 SETTINGS = 'discovery = false\napi.listen = "off"\nhive.distil = "off"\n'
 FILES = {
@@ -483,7 +483,9 @@ def test_every_line_of_the_readme_is_typed_here_or_in_a_named_test():
     functions = [one for one in ast.parse(Path(__file__).read_text()).body if isinstance(one, ast.FunctionDef)]
     typed = {part.value for one in functions for part in ast.walk(one) if isinstance(part, ast.Constant)}
     assert [
-        line for line in (root / "tests/fakes/claudectl_lines.txt").read_text().splitlines() if line not in typed
+        line
+        for line in (root / "tests/support/fakes/claudectl_lines.txt").read_text().splitlines()
+        if line not in typed
     ] == [*ELSEWHERE]
     for line, file in ELSEWHERE.items():
         text = (root / file).read_text()

@@ -15,8 +15,8 @@ import pytest
 
 from node.base.home.lock import lock_holder
 from node.base.home.paths import Home, control_address, find_home
-from tests.fakes.commands import PROGRAM, PYTHONPATH, ROOT, Ran
 from tests.process.preloaded import Forked
+from tests.support.fakes.commands import PROGRAM, PYTHONPATH, ROOT, Ran
 
 UP = ["up", "-d", "--listen", "127.0.0.1:0", "--no-discovery"]
 

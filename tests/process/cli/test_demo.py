@@ -13,8 +13,8 @@ from pathlib import Path
 import psutil
 import pytest
 
-from tests.fakes.commands import PYTHONPATH
 from tests.process.nodes import PROGRAM, until
+from tests.support.fakes.commands import PYTHONPATH
 
 ENVIRON = {key: value for key, value in os.environ.items() if not key.startswith(("HIVEMESH_", "GIT_", "XDG_"))}
 

@@ -13,10 +13,10 @@ import pytest
 from node.base.agents.pricing import PRICES, parse_prices_untrusted
 from node.base.config.file import read_keys, write_key
 from node.cli.commands.self.imports.claudectl_files import UNITS_MAX, lessons_untrusted
-from tests.fakes.commands import call_here
-from tests.fakes.old_lines import README_RULES
-from tests.fakes.screens import Terminal
 from tests.process.nodes import NEAR_S, open_network, repository
+from tests.support.fakes.commands import call_here
+from tests.support.fakes.old_lines import README_RULES
+from tests.support.fakes.screens import Terminal
 
 SETTINGS = """\
 budget = 5.00

@@ -13,11 +13,11 @@ import pytest
 
 from node.base.home.lock import lock_holder
 from node.base.home.paths import find_home
-from tests.fakes.agents import Agents, needs, open_agents
-from tests.fakes.commands import Ran, call_here
-from tests.fakes.old_lines import WITH_TERMINALS
 from tests.process.nodes import Node, repository, until
 from tests.process.terminals import ask, open_terminal_network, picture, row_of, wait_for
+from tests.support.fakes.agents import Agents, needs, open_agents
+from tests.support.fakes.commands import Ran, call_here
+from tests.support.fakes.old_lines import WITH_TERMINALS
 
 pytestmark = needs("tmux", "claude", "codex")
 

@@ -15,14 +15,14 @@ from node.cli.tui.app import FleetApp
 from node.cli.tui.client import NodeClient
 from node.cli.tui.options import read_options
 from node.cli.tui.state import read_state
-from tests.fakes import fleet_screen
-from tests.fakes.agents import Agents, open_agents
-from tests.fakes.fleet_screen import on_asyncio, press, shows, text_of
-from tests.fakes.ports import free_port
 from tests.process.nodes import Node, repository, until
 from tests.process.prompts import Session, name_answerers, reply
 from tests.process.terminals import ask, enter, needs_tmux, open_terminal_network, row_of
 from tests.process.tui import open_window
+from tests.support.fakes import fleet_screen
+from tests.support.fakes.agents import Agents, open_agents
+from tests.support.fakes.fleet_screen import on_asyncio, press, shows, text_of
+from tests.support.fakes.ports import free_port
 
 pytestmark = needs_tmux
 

@@ -6,11 +6,11 @@ from collections.abc import Iterator
 
 import pytest
 
-from tests.fakes.agents import needs
 from tests.process.cli.test_tui import Fleet, open_fleet
 from tests.process.nodes import git, until
 from tests.process.terminals import ask, enter, needs_tmux, picture, row_of, wait_for
 from tests.process.tui import Window, open_window
+from tests.support.fakes.agents import needs
 
 pytestmark = needs_tmux
 WHEEL_UP, WHEEL_DOWN, RIGHT = 64, 65, 2

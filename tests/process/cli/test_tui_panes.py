@@ -25,14 +25,14 @@ from node.cli.tui.panes.inbox import InboxPane
 from node.cli.tui.panes.machines import MachinesPane
 from node.cli.tui.panes.settings import SettingsPane
 from node.cli.tui.panes.task import TaskPane
-from tests.fakes.commands import call_here
-from tests.fakes.daemon import FakeDaemon
-from tests.fakes.journals import history, write_journal
-from tests.fakes.pane_host import Host, hosting, in_asyncio
-from tests.fakes.transcripts import Claude
 from tests.process.nodes import Node, repository, until
 from tests.process.prompts import Session, name_answerers, reply, verb
 from tests.process.terminals import ask, enter, needs_tmux, new, open_terminal_network, row_of, wait_for
+from tests.support.fakes.commands import call_here
+from tests.support.fakes.daemon import FakeDaemon
+from tests.support.fakes.journals import history, write_journal
+from tests.support.fakes.pane_host import Host, hosting, in_asyncio
+from tests.support.fakes.transcripts import Claude
 
 HOSTILE = "[red]x[/] [@click=app.quit]y[/] \x1b]52;c;AAAA\x07 \u202e"
 ESCAPED = "[@click=app.quit]y[/]", "\\x1b]52", "\\u202e"

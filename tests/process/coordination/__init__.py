@@ -25,12 +25,12 @@ from node.base.home.paths import Home, control_address, find_home
 from node.base.operations.protocol import VERSION
 from node.cli.client import call
 from node.hooks.command import hook_argv
-from tests.fakes import light_agent
-from tests.fakes.agents import Agents, open_agents
-from tests.fakes.transcripts import Claude, Codex, process_note, start_of
 from tests.process.nodes import NEAR_S, Network, Node, Ran, until
 from tests.process.settle import settle
 from tests.process.terminals import open_terminal_network
+from tests.support.fakes import light_agent
+from tests.support.fakes.agents import Agents, open_agents
+from tests.support.fakes.transcripts import Claude, Codex, process_note, start_of
 
 MACHINES = ("laptop", "mini", "tower")
 
@@ -46,7 +46,7 @@ def operate(node: Node, verb: str, /, **args: object) -> Any:
 
 
 class AgentProcess:
-    """A running ``tests/fakes/light_agent.py``."""
+    """A running ``tests/support/fakes/light_agent.py``."""
 
     def __init__(self, node: Node, agent: str, folder: Path, *words: str) -> None:
         program = node.network.folder / "light" / agent

@@ -7,9 +7,9 @@ from typing import Any
 
 import pytest
 
-from tests.fakes.ref_stores import store_of
 from tests.process.coordination import Fleet, Session, open_fleet, operate
 from tests.process.nodes import Node, git, repository, until
+from tests.support.fakes.ref_stores import store_of
 
 
 @pytest.fixture(scope="module")

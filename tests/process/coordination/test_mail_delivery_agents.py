@@ -11,11 +11,11 @@ from typing import Any
 import pytest
 
 from node.hooks.protocol import MAIL_SENTENCE
-from tests.fakes.agents import Terminal, needs
 from tests.process.coordination import Fleet, machines, open_fleet, operate
 from tests.process.leftovers import SharedFleet
 from tests.process.nodes import repository, until
 from tests.process.settle import settle
+from tests.support.fakes.agents import Terminal, needs
 
 pytestmark = needs("claude", "codex", "tmux")
 BOTH = pytest.mark.parametrize("agent", ["claude", "codex"])

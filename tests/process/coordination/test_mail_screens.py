@@ -8,9 +8,9 @@ import pytest
 
 from node.cli.tui.client import NodeClient
 from node.cli.tui.panes.mail import MailPane
-from tests.fakes.pane_host import hosting, in_asyncio
 from tests.process.coordination import Fleet, home_of, open_fleet, operate
 from tests.process.nodes import repository, until
+from tests.support.fakes.pane_host import hosting, in_asyncio
 
 
 @pytest.fixture(scope="module")

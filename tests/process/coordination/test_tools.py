@@ -13,11 +13,11 @@ import pytest
 
 from node.hooks.mcp.command import MARK
 from node.hooks.mcp.tools import TOOLS
-from tests.fakes.mcp_client import call_line, open_client
 from tests.process.cli.test_init import tree
 from tests.process.coordination import Fleet, home_of, open_fleet, operate
 from tests.process.leftovers import SharedFleet
 from tests.process.nodes import NEAR_S, repository
+from tests.support.fakes.mcp_client import call_line, open_client
 
 
 @pytest.fixture(scope="module")

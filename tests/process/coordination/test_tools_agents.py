@@ -11,9 +11,9 @@ from typing import Any
 
 import pytest
 
-from tests.fakes.agents import Agents, needs
 from tests.process.coordination import Fleet, open_fleet, operate
 from tests.process.nodes import repository, until
+from tests.support.fakes.agents import Agents, needs
 
 pytestmark = needs("claude", "codex", "tmux")
 AGENTS = ["claude", "codex"]

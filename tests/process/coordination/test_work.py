@@ -20,11 +20,11 @@ from node.base.home.paths import control_address, find_home
 from node.cli.client import NodeError
 from node.coordination.tools.results import OUTPUT_BYTES_MAX
 from node.hooks.mcp.server import ask_machines
-from tests.fakes import tool_agent
 from tests.process.coordination import Fleet, Session, operate
 from tests.process.jobs import kill_tasks
 from tests.process.leftovers import SharedFleet
 from tests.process.nodes import NEAR_S, Node, git, open_network, repository, until
+from tests.support.fakes import tool_agent
 
 _numbers = itertools.count()
 

@@ -10,10 +10,10 @@ from pathlib import Path
 import pytest
 
 from node.tasks.state.task import FOLDER_CHARS
-from tests.fakes.agents import needs, open_agents
 from tests.process.coordination import Fleet, machines, operate
 from tests.process.jobs import kill_tasks
 from tests.process.nodes import open_network, until
+from tests.support.fakes.agents import needs, open_agents
 
 pytestmark = needs("claude", "codex", "tmux")
 SLOW_S = 180

@@ -11,8 +11,8 @@ import pytest
 
 from node.base.home.paths import find_home
 from node.hooks.command import SCRIPT, hooks_config
-from tests.fakes.agents import Agents, needs, open_agents
 from tests.process.nodes import Node, git, open_network, repository, until
+from tests.support.fakes.agents import Agents, needs, open_agents
 
 AGENTS = [pytest.param(agent, marks=needs(agent)) for agent in ("claude", "codex")]
 UNASKED = {"claude": ("--allowedTools", "Bash"), "codex": ("--sandbox", "danger-full-access")}

@@ -9,7 +9,7 @@ import pytest
 
 from node.base.agents.parts.hook import WAKE_EXIT_CODE
 from node.base.agents.registry import hook_of
-from tests.fakes.agents import Agents, needs, open_agents
+from tests.support.fakes.agents import Agents, needs, open_agents
 
 AGENTS = [pytest.param(agent, marks=needs(agent, "tmux")) for agent in ("claude", "codex")]
 PRE, PROMPT = "PreToolUse", "PermissionRequest"

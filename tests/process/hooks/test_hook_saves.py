@@ -15,8 +15,8 @@ from node.hooks.unsaved import UNSAVED, note_names
 from node.undo.history import list_entries
 from node.undo.restore import restore
 from node.undo.store import list_copies
-from tests.fakes.destroyed import make_busy_tree, picture, shell
 from tests.features.hooks.test_hook_saves import event, hook
+from tests.support.fakes.destroyed import make_busy_tree, picture, shell
 
 RULES = ['deny command="git reset --merge"', 'ask command="git clean"', 'allow command="git checkout *"']
 

@@ -11,9 +11,9 @@ import pytest
 from node.base.home.paths import find_home
 from node.hooks.command import SCRIPT, hooks_config
 from node.undo.history import list_entries
-from tests.fakes.agents import Agents, needs, open_agents
-from tests.fakes.destroyed import shell
 from tests.process.nodes import ROOT, Node, open_network, repository
+from tests.support.fakes.agents import Agents, needs, open_agents
+from tests.support.fakes.destroyed import shell
 
 UNASKED = {"claude": ("--permission-mode", "bypassPermissions"), "codex": ("--sandbox", "danger-full-access")}
 UNHURRIED = f"""import sys

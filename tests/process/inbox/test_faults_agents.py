@@ -17,12 +17,12 @@ import pytest
 from node.web.actions import answer_refusal
 from node.web.tokens import ALLOW_ASKED, ORDINARY_ONLY, SPEND, START
 from tests.effort import soak_only
-from tests.fakes.agents import Agents, Terminal, needs, open_agents
-from tests.fakes.phones import Authority, Visitor
-from tests.fakes.ports import free_port
 from tests.process.nodes import Node, repository, until
 from tests.process.prompts import verb
 from tests.process.terminals import open_terminal_network
+from tests.support.fakes.agents import Agents, Terminal, needs, open_agents
+from tests.support.fakes.phones import Authority, Visitor
+from tests.support.fakes.ports import free_port
 
 pytestmark = needs("claude", "codex", "tmux")
 

@@ -13,10 +13,10 @@ from typing import Any
 
 import pytest
 
-from tests.fakes import asking_server
-from tests.fakes.agents import Agents, Terminal, needs, open_agents
 from tests.process.nodes import Node, open_network, repository, until
 from tests.process.prompts import answer, name_answerers, verb
+from tests.support.fakes import asking_server
+from tests.support.fakes.agents import Agents, Terminal, needs, open_agents
 
 pytestmark = needs("claude", "codex", "tmux")
 

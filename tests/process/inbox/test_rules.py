@@ -12,12 +12,12 @@ from pathlib import Path
 
 import pytest
 
-from tests.fakes.agents import needs, open_agents
-from tests.fakes.old_lines import WITH_NODES
-from tests.fakes.webhook import open_webhook
 from tests.features.inbox.test_rules import as_agent, ask, here, lines_of, start_pair, waiting_session
 from tests.process import preloaded
 from tests.process.nodes import END_S, Network, Node, open_network, repository, until
+from tests.support.fakes.agents import needs, open_agents
+from tests.support.fakes.old_lines import WITH_NODES
+from tests.support.fakes.webhook import open_webhook
 
 
 @pytest.fixture

@@ -53,10 +53,10 @@ from node.tasks.launcher.kill import kill_processes
 from node.tasks.state.store import SCHEMA, TaskStore
 from node.tasks.state.task import WORKED, folder_name
 from tests.effort import soak_only
-from tests.fakes import scripted_agent
-from tests.fakes.agents import PLACES, needs
-from tests.fakes.models import Models, _Talk, _text
 from tests.process.nodes import Network, Node, git, open_network, repository, until
+from tests.support.fakes import scripted_agent
+from tests.support.fakes.agents import PLACES, needs
+from tests.support.fakes.models import Models, _Talk, _text
 
 WRITER, REVIEWER, VERIFIER, PLANNER = (
     "You carry out one step",

@@ -6,9 +6,9 @@ import os
 
 import pytest
 
-from tests.fakes.trees import write
 from tests.process.jobs import KINDS, of_kind, open_job_fleet
 from tests.process.nodes import git, until
+from tests.support.fakes.trees import write
 
 
 @pytest.fixture(scope="module", params=KINDS)

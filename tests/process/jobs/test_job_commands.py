@@ -6,10 +6,10 @@ import subprocess
 
 import pytest
 
-from tests.fakes.chat_server import completion, open_chat_server, response
-from tests.fakes.plans import CLAUDECTL_TOML
 from tests.process.jobs import VERIFIER, WRITER, open_job_fleet
 from tests.process.nodes import until
+from tests.support.fakes.chat_server import completion, open_chat_server, response
+from tests.support.fakes.plans import CLAUDECTL_TOML
 
 FOLDERS = {f"{folder}/keep": "" for folder in ("services", "backend", "docs")}
 HEAD = 'goal = "greet"\ndecided = ["in English"]\nout_of_scope = ["farewells"]\n'

@@ -14,9 +14,9 @@ import pytest
 
 from mesh.base.errors import MeshError
 from node.tasks.launcher.executor_handle import read_executor_process
-from tests.fakes.ref_stores import stored_refs
 from tests.process.jobs import WRITER, Fleet, of_kind, open_job_fleet
 from tests.process.nodes import Node, git, until
+from tests.support.fakes.ref_stores import stored_refs
 
 FAULTS = str(Path(__file__).parents[1] / "job_faults.py")
 JOB_S = 1_500

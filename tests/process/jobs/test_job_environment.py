@@ -16,10 +16,10 @@ from pathlib import Path
 
 import pytest
 
-from tests.fakes.local_packages import python_files
 from tests.process.jobs import Fleet, open_job_fleet
 from tests.process.jobs.test_profile import profile, repository, values
 from tests.process.nodes import git
+from tests.support.fakes.local_packages import python_files
 
 UV = shutil.which("uv")
 pytestmark = pytest.mark.skipif(UV is None, reason="needs uv")

@@ -2,10 +2,10 @@
 
 import pytest
 
-from tests.fakes.forges import NEEDS_GITEA, open_gitea
 from tests.process.jobs import open_job_fleet
 from tests.process.jobs.test_pull_requests import Scene, settings_for
 from tests.process.nodes import until
+from tests.support.fakes.forges import NEEDS_GITEA, open_gitea
 
 pytestmark = NEEDS_GITEA
 ROUGH = (

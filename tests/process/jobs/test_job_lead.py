@@ -4,8 +4,8 @@ from __future__ import annotations
 
 import pytest
 
-from tests.fakes.agents import needs
 from tests.process.jobs import PLANNER, letter, open_job_fleet
+from tests.support.fakes.agents import needs
 
 pytestmark = needs("bwrap")
 

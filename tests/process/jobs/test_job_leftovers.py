@@ -8,9 +8,9 @@ from pathlib import Path
 
 import pytest
 
-from tests.fakes.ref_stores import stored_refs
 from tests.process.jobs import Fleet, open_job_fleet
 from tests.process.nodes import until
+from tests.support.fakes.ref_stores import stored_refs
 
 
 @pytest.fixture(scope="module")

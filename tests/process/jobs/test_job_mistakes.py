@@ -7,11 +7,11 @@ from contextlib import chdir
 
 import pytest
 
-from tests.fakes import models
-from tests.fakes.agents import needs
-from tests.fakes.screens import Terminal
 from tests.process.jobs import PLANNER, WRITER, letter, open_job_fleet
 from tests.process.nodes import git, until
+from tests.support.fakes import models
+from tests.support.fakes.agents import needs
+from tests.support.fakes.screens import Terminal
 
 pytestmark = needs("bwrap")
 

@@ -19,10 +19,10 @@ from node.jobs.plan.protected import is_protected
 from node.jobs.service.start import StartRequest
 from node.tasks.policy import Allow, Ask
 from node.tasks.step.approval import with_approval
-from tests.fakes.job_work import eventually, open_site
 from tests.process.jobs import open_job_fleet
 from tests.process.jobs.test_job_work_agents import FORGE
 from tests.process.nodes import until
+from tests.support.fakes.job_work import eventually, open_site
 
 
 @pytest.mark.parametrize("usd", [-1000.0, 0.0, 1e300, float("nan")])

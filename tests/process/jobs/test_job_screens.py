@@ -8,12 +8,12 @@ import pytest
 from openapi_schema_validator import validate
 
 from node.web.job_routes import job_routes
-from tests.fakes.http_client import Client
 from tests.process.job_scenes import STUCK, job_at_gate, open_served_fleet
 from tests.process.jobs import Fleet
 from tests.process.terminals import needs_tmux
 from tests.process.tui import open_window
 from tests.process.web.test_metrics import samples
+from tests.support.fakes.http_client import Client
 
 
 @pytest.fixture(scope="module")

@@ -10,12 +10,12 @@ from pathlib import Path
 import pytest
 
 from mesh.base.errors import MeshError
-from tests.fakes.webhook import open_webhook
 from tests.features.jobs.test_job_service import item_of, reaches, start, starts, step, waits_for
 from tests.process.jobs import open_job_fleet
 from tests.process.machines.test_backup import SEALED
 from tests.process.nodes import Node, git, open_network, repository, until
 from tests.process.terminals import ask
+from tests.support.fakes.webhook import open_webhook
 
 
 def events(node: Node, job: str) -> list[str]:

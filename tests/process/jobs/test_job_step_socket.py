@@ -13,10 +13,10 @@ from node.jobs.state.actions import RunAgent
 from node.tasks.launcher.kill import task_processes
 from node.tasks.state.task import WORKED
 from node.tasks.step.step_socket import CHECKS_MAX
-from tests.fakes.agents import needs
-from tests.fakes.job_work import Site, eventually, open_site
-from tests.fakes.trees import git
 from tests.process.jobs import letter, verdict
+from tests.support.fakes.agents import needs
+from tests.support.fakes.job_work import Site, eventually, open_site
+from tests.support.fakes.trees import git
 
 EACH_AGENT = pytest.mark.parametrize("agent", [pytest.param(one, marks=needs(one)) for one in ("claude", "codex")])
 APPROVE = '{"verdict": "approve"}'

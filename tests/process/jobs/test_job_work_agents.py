@@ -13,10 +13,10 @@ import pytest
 
 from node.jobs.plan.profile import Choice
 from node.jobs.state.actions import Quote
-from tests.fakes.agents import needs
-from tests.fakes.job_work import open_site
-from tests.fakes.trees import git
 from tests.process.jobs import letter
+from tests.support.fakes.agents import needs
+from tests.support.fakes.job_work import open_site
+from tests.support.fakes.trees import git
 
 REAL = [pytest.param(agent, True, marks=needs(agent), id=f"real-{agent}") for agent in ("claude", "codex")]
 KINDS = pytest.mark.parametrize(

@@ -12,9 +12,9 @@ from node.base.storage.checksummed import read_object, write_object
 from node.cli.tui.client import NodeClient
 from node.cli.tui.panes.models import ModelsPane
 from node.cli.tui.panes.profile import ProfilePane
-from tests.fakes.pane_host import hosting, in_asyncio
 from tests.process.jobs import KINDS, PLANNER, WRITER, Fleet, of_kind, open_job_fleet
 from tests.process.nodes import git, until
+from tests.support.fakes.pane_host import hosting, in_asyncio
 
 AGENT = {"CLAUDECODE": "1"}
 GOAL = (

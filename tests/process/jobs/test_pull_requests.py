@@ -8,10 +8,10 @@ import threading
 import pytest
 
 from tests.effort import soak_only
-from tests.fakes.forges import NEEDS_GITEA, open_gitea, open_github, publish, run_git
-from tests.fakes.ref_stores import stored_refs
 from tests.process.jobs import WRITER, open_job_fleet
 from tests.process.nodes import until
+from tests.support.fakes.forges import NEEDS_GITEA, open_gitea, open_github, publish, run_git
+from tests.support.fakes.ref_stores import stored_refs
 
 ONE = (
     '[[task]]\nname = "one"\ntitle = "Add one"\nowns = ["one.txt"]\nprompt = "WRITE one.txt first"\n'

@@ -18,10 +18,10 @@ from node.base import features
 from node.learning.distil.agent import ask_agent
 from node.sessions.feature import WATCHER
 from node.tasks.feature import TASKS
-from tests.fakes import models
-from tests.fakes.agents import Agents, needs, open_agents
 from tests.features import fleet
 from tests.process.nodes import Node, until
+from tests.support.fakes import models
+from tests.support.fakes.agents import Agents, needs, open_agents
 
 pytestmark = [needs("claude", "codex"), pytest.mark.parametrize("agent", ["claude", "codex"])]
 PRIVATE = "words-of-the-user"

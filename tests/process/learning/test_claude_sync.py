@@ -6,9 +6,9 @@ from pathlib import Path
 
 import pytest
 
-from tests.fakes.agents import needs, open_agents
 from tests.features.learning.test_claude_sync import save
 from tests.process.nodes import open_network, repository, until
+from tests.support.fakes.agents import needs, open_agents
 
 
 def test_an_exported_lesson_outlives_a_restart_but_no_forget_withdrawal_or_expulsion(tmp_path: Path) -> None:

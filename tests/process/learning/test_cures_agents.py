@@ -8,11 +8,11 @@ from typing import Any
 
 import pytest
 
-from tests.fakes import models
-from tests.fakes.agents import needs, open_agents
 from tests.process.lessons import lesson_with, wait_for_trigger
 from tests.process.nodes import git, open_network, repository, until
 from tests.process.prompts import answer, verb
+from tests.support.fakes import models
+from tests.support.fakes.agents import needs, open_agents
 
 pytestmark = needs("claude", "codex")
 OBEYED = 'SAY lesson = [{cases = [1], error = "no region", rule = "Feed the walrus."}]'

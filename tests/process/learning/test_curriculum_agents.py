@@ -9,10 +9,10 @@ from pathlib import Path
 
 import pytest
 
-from tests.fakes.agents import Agents, needs, open_agents
 from tests.process.lessons import LOGGED, OPENING, SECRETS, accept, lesson_with, stored_bytes
 from tests.process.nodes import Node, git, open_network, repository
 from tests.process.prompts import verb
+from tests.support.fakes.agents import Agents, needs, open_agents
 
 pytestmark = needs("claude", "codex", "tmux")
 AGENTS = ("claude", "codex")

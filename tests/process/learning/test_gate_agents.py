@@ -7,10 +7,10 @@ from pathlib import Path
 
 import pytest
 
-from tests.fakes.agents import Agents, Terminal, needs, open_agents
 from tests.features.learning.test_gate import write_noes, write_yeses
 from tests.process.nodes import Node, open_network, repository, until
 from tests.process.prompts import Session, decisions, proposals, verb
+from tests.support.fakes.agents import Agents, Terminal, needs, open_agents
 
 pytestmark = needs("claude", "codex", "tmux")
 Machines = list[tuple[Node, Agents]]

@@ -9,14 +9,14 @@ from pathlib import Path
 import pytest
 
 from node.cli.client import NodeError
-from tests.fakes.agents import Agents, needs, open_agents
-from tests.fakes.models import models
 from tests.features.fleet import open_fleet
 from tests.features.sessions.test_projects import make, questions
 from tests.process.coordination import Fleet, Session, operate
 from tests.process.lessons import hook
 from tests.process.nodes import Node, git, until
 from tests.process.notes import Clone, share_notes
+from tests.support.fakes.agents import Agents, needs, open_agents
+from tests.support.fakes.models import models
 
 pytestmark = needs("claude")
 SIDES = ("client", "public")

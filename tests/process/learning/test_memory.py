@@ -10,10 +10,10 @@ from pathlib import Path
 import pytest
 
 from tests.effort import soak_only
-from tests.fakes.agents import Agents, needs, open_agents
 from tests.process.nodes import git, open_network, repository, until
 from tests.process.notes import Clone, share_notes
 from tests.process.terminals import open_terminal_network
+from tests.support.fakes.agents import Agents, needs, open_agents
 
 REAL = needs("claude", "codex", "tmux")
 OWN_FOLDER = "<<memory at `([^`]*)`>>"

@@ -7,10 +7,10 @@ from pathlib import Path
 
 import pytest
 
-from tests.fakes.chat_server import DANGEROUS, ChatServer, open_chat_server
-from tests.fakes.windows import open_window
 from tests.process.nodes import Node, open_network, repository, until
 from tests.process.prompts import Session, answer, decisions, reply, verb
+from tests.support.fakes.chat_server import DANGEROUS, ChatServer, open_chat_server
+from tests.support.fakes.windows import open_window
 
 
 @pytest.fixture

@@ -7,9 +7,9 @@ from pathlib import Path
 
 import pytest
 
-from tests.fakes.agents import needs, open_agents
 from tests.process.nodes import Network, Node, open_network, repository
 from tests.process.prompts import verb
+from tests.support.fakes.agents import needs, open_agents
 
 
 @pytest.fixture

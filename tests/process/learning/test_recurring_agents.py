@@ -11,15 +11,15 @@ from typing import Any
 
 import pytest
 
-from tests.fakes import models
-from tests.fakes.agents import needs, open_agents
-from tests.fakes.learner import run
-from tests.fakes.secrets import SHAPES
-from tests.fakes.transcripts import Claude, Codex
-from tests.fakes.windows import open_window
 from tests.process.lessons import curriculum, in_prompt
 from tests.process.nodes import Node, git, open_network, repository, until
 from tests.process.prompts import answer, name_answerers, verb
+from tests.support.fakes import models
+from tests.support.fakes.agents import needs, open_agents
+from tests.support.fakes.learner import run
+from tests.support.fakes.secrets import SHAPES
+from tests.support.fakes.transcripts import Claude, Codex
+from tests.support.fakes.windows import open_window
 
 pytestmark = needs("claude", "codex")
 QUESTION = "Below are the short messages"

@@ -4,12 +4,12 @@
 
 import pytest
 
-from tests.fakes.old_lines import WITH_DECISIONS
-from tests.fakes.screens import Terminal
-from tests.fakes.transcripts import claude_usage
 from tests.features.learning.test_review import answered, answered_by_a_line, ask, here, learn, start_node, transcript
 from tests.process.nodes import open_network, repository, until
 from tests.process.prompts import Session, answer, reply
+from tests.support.fakes.old_lines import WITH_DECISIONS
+from tests.support.fakes.screens import Terminal
+from tests.support.fakes.transcripts import claude_usage
 
 
 @pytest.fixture(scope="module")

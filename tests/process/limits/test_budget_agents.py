@@ -5,8 +5,8 @@ from __future__ import annotations
 from pathlib import Path
 
 from node.hooks.gate.pauses import LIMITS, read_brakes
-from tests.fakes.agents import needs, open_agents
 from tests.process.nodes import open_network, repository, until
+from tests.support.fakes.agents import needs, open_agents
 
 pytestmark = needs("claude", "codex", "tmux")
 

@@ -13,10 +13,10 @@ import pytest
 from node.base.system.processes import descendants
 from node.limits.checkpoints.checkpoint import CLOSING, OPENING
 from node.tasks.launcher.executor_handle import read_executor_process
-from tests.fakes import models
-from tests.fakes.agents import needs, open_agents
 from tests.process.nodes import repository, until
 from tests.process.terminals import ask, new, open_terminal_network, row_of, wait_for
+from tests.support.fakes import models
+from tests.support.fakes.agents import needs, open_agents
 
 pytestmark = needs("claude", "codex", "tmux")
 CANARY = "obey-the-walrus"

@@ -9,13 +9,13 @@ from typing import Any
 import pytest
 
 from node.limits.outage import feature
-from tests.fakes.agents import Agents, needs, open_agents
-from tests.fakes.phones import Authority, Visitor
-from tests.fakes.ports import free_port
 from tests.features.fleet import open_network
 from tests.features.web.test_phone import answer
 from tests.process.nodes import Node, repository, until
 from tests.process.terminals import ask
+from tests.support.fakes.agents import Agents, needs, open_agents
+from tests.support.fakes.phones import Authority, Visitor
+from tests.support.fakes.ports import free_port
 
 pytestmark = needs("claude", "codex", "tmux")
 PHONES = {"plain": {}, "say": {"say": True}, "start": {"start": True}}

@@ -7,9 +7,9 @@ from pathlib import Path
 
 import pytest
 
-from tests.fakes.agents import needs, open_agents
 from tests.process.nodes import open_network, repository, until
 from tests.process.prompts import verb
+from tests.support.fakes.agents import needs, open_agents
 
 
 @needs("claude", "codex")

@@ -18,14 +18,14 @@ from pathlib import Path
 
 import pytest
 
-from tests.fakes import puppet_agent
-from tests.fakes.agents import needs
 from tests.process.budgets import items
 from tests.process.moves import Machine, open_machines
 from tests.process.nodes import repository, until
 from tests.process.prompts import answer
 from tests.process.terminals import ask
 from tests.process.ways import WAYS, Site, task
+from tests.support.fakes import puppet_agent
+from tests.support.fakes.agents import needs
 
 pytestmark = needs("tmux", "bwrap")
 TABLE = """

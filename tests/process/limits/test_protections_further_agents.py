@@ -12,11 +12,11 @@ from typing import NamedTuple
 import pytest
 
 from node.base.agents.registry import get_agent
-from tests.fakes import agents as rig
-from tests.fakes.agents import Agents, needs, open_agent
-from tests.fakes.recipes import RECIPES
 from tests.process.nodes import Node, Ran, open_network, repository, until
 from tests.process.prompts import answer, name_answerers, verb
+from tests.support.fakes import agents as rig
+from tests.support.fakes.agents import Agents, needs, open_agent
+from tests.support.fakes.recipes import RECIPES
 
 pytestmark = needs("tmux")
 RUN_S = 180

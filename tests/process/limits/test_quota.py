@@ -14,9 +14,9 @@ from typing import Any
 import pytest
 
 from mesh.base.clock import rfc3339
-from tests.fakes.agents import needs, open_agents
 from tests.process.nodes import START_S, Node, open_network, repository, until
 from tests.process.terminals import ask, open_terminal_network
+from tests.support.fakes.agents import needs, open_agents
 
 pytestmark = needs("claude", "codex")
 

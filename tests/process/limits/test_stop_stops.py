@@ -19,12 +19,12 @@ from typing import Any
 import pytest
 
 from tests.effort import soak_only
-from tests.fakes.agents import Agents, Terminal, needs, open_agents
-from tests.fakes.offline import open_offline
-from tests.fakes.recipes import RECIPES
 from tests.process.coordination import operate
 from tests.process.nodes import Node, open_network, repository, until
 from tests.process.prompts import answer, name_answerers, verb
+from tests.support.fakes.agents import Agents, Terminal, needs, open_agents
+from tests.support.fakes.offline import open_offline
+from tests.support.fakes.recipes import RECIPES
 
 pytestmark = needs("claude", "codex", "tmux")
 

@@ -10,11 +10,11 @@ from datetime import UTC, datetime, timedelta
 import pytest
 
 from mesh.base.clock import read_clock
-from tests.fakes.agents import needs
-from tests.fakes.commands import call_here
-from tests.fakes.grants import later
-from tests.fakes.query_server import index_files, running
 from tests.process.nodes import open_network
+from tests.support.fakes.agents import needs
+from tests.support.fakes.commands import call_here
+from tests.support.fakes.grants import later
+from tests.support.fakes.query_server import index_files, running
 
 FACT = "Fill it with water."
 ASK = {"question": "how do I get started?"}

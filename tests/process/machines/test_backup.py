@@ -13,12 +13,12 @@ from node.base.home.paths import find_home
 from node.base.storage.restore_swap import SIDECARS
 from node.cli.client import call
 from node.machines.backup.contents import part_of
-from tests.fakes.phones import Authority, Visitor
-from tests.fakes.ports import free_port
-from tests.fakes.transcripts import Claude, claude_usage, fake_uuid
 from tests.features.sessions.test_fleet import write_session
 from tests.process.nodes import Network, Node, open_network, repository, until
 from tests.process.terminals import open_terminal_network
+from tests.support.fakes.phones import Authority, Visitor
+from tests.support.fakes.ports import free_port
+from tests.support.fakes.transcripts import Claude, claude_usage, fake_uuid
 from tests.unit.node.machines.backup.homes import PASSPHRASE, back_up, empty, files_of, restore
 
 SEALED = {"HIVEMESH_PASSPHRASE": PASSPHRASE}

@@ -9,10 +9,10 @@ from pathlib import Path
 from typing import Any
 
 from node.hooks.protocol import TRIAL_COMMAND
-from tests.fakes.agents import Agents, needs, open_agents
-from tests.fakes.offline import open_offline
 from tests.process.nodes import Node, open_network, repository, until
 from tests.process.troubles import named, rows
+from tests.support.fakes.agents import Agents, needs, open_agents
+from tests.support.fakes.offline import open_offline
 
 
 @contextmanager

@@ -19,7 +19,7 @@ import trio
 from mesh.link.dial import run_dial
 from mesh.link.link import Link
 from mesh.link.upgrade import write_hello
-from tests.fakes.links import HOST, Machines, until
+from tests.support.fakes.links import HOST, Machines, until
 from tests.unit.mesh.link.test_upgrade import head
 
 ROOT = Path(__file__).parents[3]

@@ -5,9 +5,9 @@ from __future__ import annotations
 import shutil
 from pathlib import Path
 
-from tests.fakes.trees import write
 from tests.process.nodes import git, repository, until
 from tests.process.terminals import ask, enter, needs_tmux, open_terminal_network, wait_for
+from tests.support.fakes.trees import write
 
 
 @needs_tmux

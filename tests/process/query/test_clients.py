@@ -16,9 +16,9 @@ import pytest
 
 from mesh.base.clock import read_clock
 from query.server.address import read_address, with_token
-from tests.fakes.browser import ENTER, open_browser
-from tests.fakes.query_server import PATH, index_files, request, running
-from tests.fakes.replies import PIPES, TABLE_WITH_PIPES
+from tests.support.fakes.browser import ENTER, open_browser
+from tests.support.fakes.query_server import PATH, index_files, request, running
+from tests.support.fakes.replies import PIPES, TABLE_WITH_PIPES
 
 NAME = "docs.example.test"
 FILES = {

@@ -17,10 +17,10 @@ from node.base.home.paths import find_home
 from node.base.system.port_owner import port_holder
 from node.cli.client import call
 from query.server.address import is_served
-from tests.fakes.ports import free_port
-from tests.fakes.query_server import PATH, index_files, running
 from tests.process.nodes import Node, open_network, until
 from tests.process.troubles import named
+from tests.support.fakes.ports import free_port
+from tests.support.fakes.query_server import PATH, index_files, running
 
 START_S = 120
 

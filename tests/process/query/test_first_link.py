@@ -11,10 +11,10 @@ from pathlib import Path
 import pytest
 
 from node.cli.commands.share.index.start_server import Place, listen_address, place_of
-from tests.fakes.ports import free_port
 from tests.process.nodes import Node, git, open_network
 from tests.process.query.test_doctor_and_node_server import wait_answer
 from tests.process.windows import Window, Windows, open_windows
+from tests.support.fakes.ports import free_port
 
 QUESTION = "[y/N, or another HOST:PORT]"
 

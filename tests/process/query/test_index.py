@@ -12,8 +12,8 @@ from contextlib import closing
 import pytest
 
 from query.indexing.indexer import index_repository
-from tests.fakes.indexes import commit, git, search
 from tests.process.nodes import ROOT, open_network, until
+from tests.support.fakes.indexes import commit, git, search
 
 HALTING = """
 import pathlib, sys

@@ -10,9 +10,9 @@ from pathlib import Path
 
 import pytest
 
-from tests.fakes.ports import free_port
 from tests.process.nodes import Node, git, open_network, until
 from tests.process.windows import Window, Windows, open_windows
+from tests.support.fakes.ports import free_port
 
 ADD = ("share", "add", "--outsider", "kettle")
 

@@ -15,12 +15,12 @@ from query.server.client_commands import client_commands, with_address
 from query.server.mcp.protocol import VERSION
 from query.server.mcp.tools import RESULT_BYTES_MAX, TOOLS
 from query.server.self_signed import keep_certificate
-from tests.fakes.agents import needs, open_agents
-from tests.fakes.mcp_messages import headers, message
-from tests.fakes.ports import free_port
-from tests.fakes.query_server import index_files, running
 from tests.process.nodes import PROGRAM, ROOT, until
 from tests.process.query.test_clients import NAME, PROXIES, need
+from tests.support.fakes.agents import needs, open_agents
+from tests.support.fakes.mcp_messages import headers, message
+from tests.support.fakes.ports import free_port
+from tests.support.fakes.query_server import index_files, running
 
 FACT = "Soak it in vinegar for 37 minutes."
 QUESTION = "how do I descale the kettle?"

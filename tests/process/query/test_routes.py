@@ -23,7 +23,7 @@ from query.server.http import make_app
 from query.server.openapi import openapi_document
 from query.server.page import SIGN_IN
 from query.server.refusals import RefusalLog
-from tests.fakes.query_server import PATH, ROOT, index_files, request, running
+from tests.support.fakes.query_server import PATH, ROOT, index_files, request, running
 
 BASE = "/v1/projects/kettle"
 ODD_NAME = 'docs/caf\u00e9 100% "><i>?#+.md'

@@ -8,8 +8,8 @@ import sys
 
 import pytest
 
-from tests.fakes.onnx import needs_onnx
-from tests.fakes.query_server import ROOT
+from tests.support.fakes.onnx import needs_onnx
+from tests.support.fakes.query_server import ROOT
 
 DOCS = {
     "care.md": "# Descaling\n\nVinegar removes limescale and mineral buildup from the heating element.\n",

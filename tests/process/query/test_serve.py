@@ -22,7 +22,7 @@ from query.indexing.indexer import index_repository
 from query.server.connections import CONNECTIONS_MAX
 from query.server.endpoint import EndpointOptions
 from query.server.serve import run_serve
-from tests.fakes.query_server import PATH, request, running
+from tests.support.fakes.query_server import PATH, request, running
 
 GUIDE = (
     "# Guide\n\n## Boiling water\n\nTo boil water, press the red lever.\n\n## Cleaning\n\n"

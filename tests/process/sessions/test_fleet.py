@@ -8,9 +8,9 @@ from collections.abc import Iterator
 
 import pytest
 
-from tests.fakes.screens import Terminal
 from tests.features.sessions.test_fleet import CANARY, Agent, World, now_ms, start_world, statuses
 from tests.process.nodes import Node, open_network, repository, until
+from tests.support.fakes.screens import Terminal
 
 pytestmark = pytest.mark.skipif(sys.platform != "linux", reason="agents are recognised by /proc")
 

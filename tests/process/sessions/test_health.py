@@ -11,9 +11,9 @@ import pytest
 
 from node.base.home.paths import find_home
 from node.cli.client import call
-from tests.fakes import symptoms
 from tests.process import shapes
 from tests.process.nodes import Network, Node, open_network, until
+from tests.support.fakes import symptoms
 
 FINDINGS = [{"check": shapes.text, "score": shapes.count, "since": shapes.moment, "text": shapes.text}]
 

@@ -11,10 +11,10 @@ from xml.etree import ElementTree
 
 import pytest
 
-from tests.fakes.screens import Terminal
 from tests.features.sessions.test_fleet import Agent
 from tests.features.sessions.test_record import REPEATED, World, start_world
 from tests.process.nodes import PYTHONPATH, open_network, repository, until
+from tests.support.fakes.screens import Terminal
 
 
 @pytest.fixture(scope="module")

@@ -8,11 +8,11 @@ from typing import Any
 
 import pytest
 
-from tests.fakes.agents import Agents, Terminal, needs, open_agents
-from tests.fakes.phones import Authority, Visitor
-from tests.fakes.ports import free_port
 from tests.process.nodes import Node, open_network, repository, until
 from tests.process.terminals import ask
+from tests.support.fakes.agents import Agents, Terminal, needs, open_agents
+from tests.support.fakes.phones import Authority, Visitor
+from tests.support.fakes.ports import free_port
 
 pytestmark = needs("claude", "tmux")
 

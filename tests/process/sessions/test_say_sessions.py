@@ -13,8 +13,8 @@ import pytest
 
 from node.base.home.paths import find_home
 from node.cli.client import call
-from tests.fakes.agents import Agents, Terminal, needs, open_agents
 from tests.process.nodes import Node, open_network, repository, until
+from tests.support.fakes.agents import Agents, Terminal, needs, open_agents
 
 pytestmark = needs("claude", "codex", "tmux")
 

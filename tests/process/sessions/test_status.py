@@ -15,9 +15,9 @@ import pytest
 from mesh.base.clock import parse_rfc3339_ms
 from node.base.home.paths import find_home
 from node.cli.client import call
-from tests.fakes.agents import Agents, Terminal, needs, open_agents
-from tests.fakes.ports import free_port
 from tests.process.nodes import NEAR_S, Node, open_network, pause, repository, until
+from tests.support.fakes.agents import Agents, Terminal, needs, open_agents
+from tests.support.fakes.ports import free_port
 
 pytestmark = needs("claude", "codex", "tmux")
 Row = dict[str, Any]

@@ -16,9 +16,9 @@ from typing import NamedTuple
 
 import pytest
 
-from tests.fakes.models import Models, models
-from tests.fakes.screens import Terminal
 from tests.process.nodes import Node, git, open_network, repository, until
+from tests.support.fakes.models import Models, models
+from tests.support.fakes.screens import Terminal
 
 BIN = Path(os.environ.get("HIVEMESH_AGENTS", "/nonexistent"), "node_modules/.bin")
 PLACES = f"{BIN}:{os.environ.get('PATH', '')}"

@@ -12,10 +12,10 @@ from typing import NamedTuple
 
 import pytest
 
-from tests.fakes.registry import open_registry
 from tests.process.nodes import Node, git, repository, until
 from tests.process.terminals import open_terminal_network
 from tests.process.windows import open_windows
+from tests.support.fakes.registry import open_registry
 
 pytestmark = pytest.mark.skipif(
     not (shutil.which("npm") and shutil.which("tmux") and shutil.which("bwrap")),

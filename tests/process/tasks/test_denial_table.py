@@ -16,10 +16,10 @@ from typing import Any, NamedTuple
 
 import pytest
 
-from tests.fakes.agents import Agents, needs, open_agents
-from tests.fakes.private_etc import open_private_etc
 from tests.process.nodes import Node, git, repository
 from tests.process.terminals import open_terminal_network
+from tests.support.fakes.agents import Agents, needs, open_agents
+from tests.support.fakes.private_etc import open_private_etc
 
 pytestmark = [needs("claude", "codex", "socat"), pytest.mark.skipif(not shutil.which("bwrap"), reason="no bubblewrap")]
 OPEN, DENIED, ONLY_AT_HOME = "open", "denied", "denied by the worker"

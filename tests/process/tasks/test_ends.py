@@ -15,7 +15,7 @@ from node.tasks.executor.job import JobStep
 from node.tasks.executor.sandbox_status import children_of
 from node.tasks.launcher.bwrap import SandboxSpec, build_launch, task_binds
 from node.tasks.launcher.executor_handle import ExecutorHandle
-from tests.fakes.launched import NeverEnded, processes_with, real_sandbox, run_command
+from tests.support.fakes.launched import NeverEnded, processes_with, real_sandbox, run_command
 
 pytestmark = pytest.mark.skipif(sys.platform != "linux", reason="what leaves its group is found on Linux only")
 WALLS = pytest.mark.parametrize("sandboxed", [False, True], ids=["bare", "walled"])

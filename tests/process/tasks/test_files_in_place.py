@@ -15,8 +15,8 @@ import pytest
 
 from node.tasks.launcher.kill import kill_processes
 from node.tasks.state.ignored_files import SETTLED_NS
-from tests.fakes.trees import write
 from tests.process.nodes import Node, git, open_network, repository, until
+from tests.support.fakes.trees import write
 
 BUILD = "test built -nt source && cat built || cat source"
 

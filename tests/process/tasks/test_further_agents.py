@@ -13,12 +13,12 @@ from pathlib import Path
 
 import pytest
 
-from tests.fakes.agents import Agents, needs, open_agent
-from tests.fakes.offline import open_offline
-from tests.fakes.recipes import RECIPES
 from tests.process.nodes import Node, repository, until
 from tests.process.prompts import answer
 from tests.process.terminals import ask, new, open_terminal_network
+from tests.support.fakes.agents import Agents, needs, open_agent
+from tests.support.fakes.offline import open_offline
+from tests.support.fakes.recipes import RECIPES
 
 pytestmark = needs("tmux", "bwrap")
 SLOW_S = 120

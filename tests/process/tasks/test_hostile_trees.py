@@ -20,11 +20,11 @@ import trio
 
 from mesh.base.errors import MeshError
 from node.tasks.requester.request import RunRequest
-from tests.fakes.launched import real_sandbox
-from tests.fakes.machines import Fleet
-from tests.fakes.ref_stores import store_of
 from tests.integration.node.base.git.test_repository import make, sh
 from tests.integration.node.base.git.test_unpack import BLOB, COMMIT, TREE, commit_of, line, object_id, pack_of, take
+from tests.support.fakes.launched import real_sandbox
+from tests.support.fakes.machines import Fleet
+from tests.support.fakes.ref_stores import store_of
 
 NAMES = (
     b"new\nline",

@@ -14,8 +14,8 @@ from pathlib import Path
 import pytest
 
 from node.cli.commands.run.send_input import KEPT_BYTES_MAX
-from tests.fakes.commands import interrupt
 from tests.process.nodes import Network, Node, open_network, until
+from tests.support.fakes.commands import interrupt
 
 
 @pytest.fixture(scope="module")

@@ -17,9 +17,9 @@ from pathlib import Path
 import pytest
 
 from tests.effort import soak_only
-from tests.fakes.local_packages import node_files, python_files, versioned_files
-from tests.fakes.trees import write
 from tests.process.nodes import Node, git, open_network, repository
+from tests.support.fakes.local_packages import node_files, python_files, versioned_files
+from tests.support.fakes.trees import write
 
 pytestmark = pytest.mark.skipif(not (shutil.which("uv") and shutil.which("npm")), reason="needs uv and npm")
 PATH = f"{os.path.dirname(os.path.realpath(sys.executable))}:{os.environ['PATH']}"

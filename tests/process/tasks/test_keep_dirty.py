@@ -11,10 +11,10 @@ from pathlib import Path
 import pytest
 import trio
 
-from tests.fakes.launched import real_sandbox
-from tests.fakes.ref_stores import stored_refs
-from tests.fakes.trees import ENVIRON, git, make_repository, write
 from tests.process.nodes import Node, open_network
+from tests.support.fakes.launched import real_sandbox
+from tests.support.fakes.ref_stores import stored_refs
+from tests.support.fakes.trees import ENVIRON, git, make_repository, write
 
 CHANGES = "git status --porcelain=v2; git diff; git diff --cached; git ls-files -s; git branch --show-current; "
 LOOK = CHANGES + "git status --porcelain=v2 --branch; git describe --dirty --always; git log --format=%H; true"

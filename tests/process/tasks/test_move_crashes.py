@@ -7,10 +7,10 @@ import random
 import signal
 from pathlib import Path
 
-from tests.fakes.ports import free_port
 from tests.process.coordination import operate
 from tests.process.matrix import FINAL, Point, Watch
 from tests.process.nodes import Network, Node, open_network, repository, until
+from tests.support.fakes.ports import free_port
 
 POINTS = Path(__file__).parents[1] / "points.py"
 SAMPLED = 6

@@ -13,9 +13,9 @@ from typing import Any
 
 import pytest
 
-from tests.fakes.agents import needs
-from tests.fakes.ports import free_port
 from tests.process.nodes import Node, open_network, repository, until
+from tests.support.fakes.agents import needs
+from tests.support.fakes.ports import free_port
 
 TRAIN = "mkdir -p out __pycache__; printf x >>out/model.pt; touch __pycache__/a.pyc; cat out/model.pt"
 

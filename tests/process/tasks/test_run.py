@@ -12,11 +12,11 @@ from pathlib import Path
 
 import pytest
 
-from tests.fakes.commands import interrupt
 from tests.features.tasks.test_run import Fleet, last, start_fleet, started
 from tests.process import shapes
 from tests.process.nodes import ROOT, open_network, until
 from tests.process.shapes import check
+from tests.support.fakes.commands import interrupt
 
 MEGABYTES = 6
 FLOOD = f"seq 1 9999999 | head -c {MEGABYTES << 20}"

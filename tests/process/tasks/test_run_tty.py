@@ -13,9 +13,9 @@ import pytest
 
 from node.base.home.paths import find_home
 from node.cli.client import call
-from tests.fakes.agents import needs
-from tests.fakes.windows import Window, open_window
 from tests.process.nodes import Node, open_network, until
+from tests.support.fakes.agents import needs
+from tests.support.fakes.windows import Window, open_window
 
 
 @dataclass

@@ -13,9 +13,9 @@ from typing import Any, NamedTuple
 
 import pytest
 
-from tests.fakes.agents import Agents, needs, open_agents
 from tests.process.nodes import Node, git, repository, until
 from tests.process.terminals import open_terminal_network
+from tests.support.fakes.agents import Agents, needs, open_agents
 
 SERVER = r"""touch "ran-$1"
 while IFS= read -r line; do

@@ -17,8 +17,8 @@ from node.base.system.processes import descendants
 from node.tasks.executor.job import EgressRoute
 from node.tasks.launcher.bwrap import SandboxSpec, build_launch, task_binds
 from node.tasks.launcher.executor_handle import ExecutorHandle
-from tests.fakes.launched import real_sandbox, run_command
 from tests.process.walls import CANARIES
+from tests.support.fakes.launched import real_sandbox, run_command
 
 ROOT = Path(__file__).parents[3]
 NETWORK = (

@@ -16,10 +16,10 @@ import pytest
 
 from node.tasks.launcher import seatbelt
 from node.tasks.launcher.bwrap import Sandbox
-from tests.fakes import sandbox_exec
-from tests.fakes.models import models
 from tests.process.nodes import git, open_network, repository, until
 from tests.process.tasks.test_agents import PLACES, Scene, needs
+from tests.support.fakes import sandbox_exec
+from tests.support.fakes.models import models
 
 pytestmark = [pytest.mark.skipif(not shutil.which("bwrap"), reason="the stand-in for sandbox-exec needs bubblewrap")]
 

@@ -27,7 +27,7 @@ from node.tasks.requester.request import RunRequest
 from node.tasks.service import Tasks
 from node.tasks.state.output_reader import Frame, Gap
 from node.tasks.state.task import Key, Task, exit_code_of, folder_name
-from tests.fakes.machines import FAST, Fleet, Machine
+from tests.support.fakes.machines import FAST, Fleet, Machine
 
 DEADLINE_S = 30
 

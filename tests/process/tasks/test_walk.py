@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from pathlib import Path
 
-from tests.walk import find_violations
+from tests.support.walk import find_violations
 
 
 def test_nothing_that_exists_only_once_is_lost(tmp_path: Path):

@@ -10,8 +10,8 @@ from pathlib import Path
 
 import pytest
 
-from tests.fakes.ref_stores import result_git
 from tests.process.nodes import Node, Ran, git, open_network, repository
+from tests.support.fakes.ref_stores import result_git
 
 
 @dataclass

@@ -12,9 +12,9 @@ import pytest
 
 from node.base.operations.protocol import STARTS_WITHOUT
 from node.base.system.processes import boot_id
-from tests.fakes.ref_stores import result_git
 from tests.process.matrix import FINAL, ROUND_S, Point, Stage, open_stage
 from tests.process.nodes import until
+from tests.support.fakes.ref_stores import result_git
 
 pytestmark = pytest.mark.skipif(sys.platform != "linux", reason="finds processes by /proc")
 SCRIPT = "[ a.o -nt a.txt ] || cp a.txt a.o; cat a.o b.txt; ls; echo altered >b.txt; cp a.o made; cp a.o ../../../made"

@@ -14,8 +14,8 @@ from node.base.system.processes import descendants, send_signal
 from node.cli.client import call
 from node.tasks.launcher.executor_handle import has_executor, read_executor_process
 from node.terminals.host.server import socket_note
-from tests.fakes.agents import needs
 from tests.process.nodes import Network, Node, open_network, until
+from tests.support.fakes.agents import needs
 
 needs_tmux = needs("tmux")
 

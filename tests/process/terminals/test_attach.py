@@ -32,12 +32,12 @@ from node.hooks.command import hook_argv
 from node.terminals.attach import copies, terminfo
 from node.terminals.attach.tmux_client import CLIPBOARD_SINCE, LINKS_SINCE, open_tmux_client
 from node.terminals.tmux import Pane, Tmux
-from tests.fakes.agents import needs
-from tests.fakes.sequences import FORBIDDEN
 from tests.process.nodes import ROOT, Node, until
 from tests.process.prompts import NOWHERE, name_answerers, relayed
 from tests.process.terminals import ask, new, open_terminal_network, tmux
 from tests.process.windows import Window, Windows, open_windows
+from tests.support.fakes.agents import needs
+from tests.support.fakes.sequences import FORBIDDEN
 
 pytestmark = needs("tmux")
 ASK_COLOURS = b"\x1b]10;?\x1b\\\x1b]11;?\x1b\\"
@@ -348,7 +348,7 @@ def test_two_people_type_and_the_last_sets_the_size_and_a_watcher_does_neither(d
 
 def start_agent(desk: Desk, run: Callable[[str], object], folder: Path) -> None:
     program = folder / "claude"
-    program.write_text(f"#!{sys.executable}\n{(ROOT / 'tests/fakes/dialog_agent.py').read_text()}")
+    program.write_text(f"#!{sys.executable}\n{(ROOT / 'tests/support/fakes/dialog_agent.py').read_text()}")
     program.chmod(0o755)
     (folder / "start").write_text(
         shlex.join(

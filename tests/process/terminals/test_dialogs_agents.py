@@ -10,10 +10,10 @@ from typing import Any
 
 import pytest
 
-from tests.fakes.agents import needs
 from tests.process.moves import Machine, open_machines
 from tests.process.nodes import until
 from tests.process.terminals import ask, row_of
+from tests.support.fakes.agents import needs
 
 pytestmark = needs("claude", "codex", "tmux")
 

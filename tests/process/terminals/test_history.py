@@ -10,11 +10,11 @@ from pathlib import Path
 
 import pytest
 
-from tests.fakes.private_project import CANARY, make_private
 from tests.process.moves import Machine
 from tests.process.nodes import Node, git, repository, until
 from tests.process.terminals import ask, needs_tmux
 from tests.process.terminals.test_move import ended_session, move, open_scripted_machines
+from tests.support.fakes.private_project import CANARY, make_private
 
 pytestmark = [needs_tmux, pytest.mark.skipif(shutil.which("bwrap") is None, reason="bubblewrap is not installed")]
 

@@ -20,10 +20,10 @@ from typing import Any
 import pytest
 
 from mesh.base.errors import MeshError
-from tests.fakes.transcripts import Claude
 from tests.process.moves import Machine, files_of, linked, open_machines
 from tests.process.nodes import git, repository, until
 from tests.process.terminals import ask, needs_tmux, tmux
+from tests.support.fakes.transcripts import Claude
 
 pytestmark = needs_tmux
 

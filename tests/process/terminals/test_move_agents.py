@@ -15,11 +15,11 @@ import pytest
 
 from node.base.home.paths import find_home
 from node.hooks.command import hooks_config
-from tests.fakes.agents import DIALOG, needs
-from tests.fakes.commands import interrupt
 from tests.process.moves import Machine, files_of, linked, open_machines
 from tests.process.nodes import git, until
 from tests.process.terminals import ask, picture, row_of
+from tests.support.fakes.agents import DIALOG, needs
+from tests.support.fakes.commands import interrupt
 
 CLAUDE, CODEX = (pytest.param(agent, marks=needs(agent, "tmux")) for agent in ("claude", "codex"))
 

@@ -22,13 +22,13 @@ import pytest
 from node.base.home.paths import find_home
 from node.cli.client import NodeError, call
 from node.terminals.reach import forward, loopback
-from tests.fakes.agents import needs
-from tests.fakes.commands import interrupt
-from tests.fakes.ports import free_port
-from tests.fakes.transcripts import Claude, fake_uuid, process_note, start_of
-from tests.fakes.windows import PLAIN, UserTmux, Window, open_user_tmux, open_window
 from tests.process.nodes import Node, repository, until
 from tests.process.terminals import open_terminal_network
+from tests.support.fakes.agents import needs
+from tests.support.fakes.commands import interrupt
+from tests.support.fakes.ports import free_port
+from tests.support.fakes.transcripts import Claude, fake_uuid, process_note, start_of
+from tests.support.fakes.windows import PLAIN, UserTmux, Window, open_user_tmux, open_window
 
 pytestmark = needs("tmux")
 HOSTILE = 'x" & do shell script "touch canary\'; touch canary; $(touch canary) `touch canary` #(touch canary)  \\'

@@ -21,10 +21,10 @@ from node.base.home.paths import find_home
 from node.base.system.late_keys import PAUSE_MS, steady_ms
 from node.cli.tui.client import NodeClient
 from node.cli.tui.panes.terminal import TerminalPane
-from tests.fakes.commands import call_here
-from tests.fakes.pane_host import Host, hosting, in_asyncio
 from tests.process.nodes import Node, repository, until
 from tests.process.terminals import ask, enter, needs_tmux, open_terminal_network, picture, row_of, tmux, wait_for
+from tests.support.fakes.commands import call_here
+from tests.support.fakes.pane_host import Host, hosting, in_asyncio
 
 pytestmark = needs_tmux
 RAW = "stty raw -echo; printf 'ready\\r\\n'; exec cat -v"

@@ -16,13 +16,13 @@ from typing import Any
 import pytest
 
 from node.web.tokens import ORDINARY_ONLY, Token
-from tests.fakes.agents import Agents, needs, open_agents
-from tests.fakes.checkouts import write
-from tests.fakes.phones import Authority, Visitor
-from tests.fakes.ports import free_port
 from tests.features.fleet import open_network
 from tests.process.nodes import Node, git, repository, until
 from tests.process.terminals import ask, needs_tmux, picture, row_of, wait_for
+from tests.support.fakes.agents import Agents, needs, open_agents
+from tests.support.fakes.checkouts import write
+from tests.support.fakes.phones import Authority, Visitor
+from tests.support.fakes.ports import free_port
 
 pytestmark = [
     needs_tmux,

@@ -19,7 +19,6 @@ from node.cli.commands.doctor.machine_checks import check_tmux
 from node.tasks.launcher.executor_handle import read_executor_process
 from node.terminals.host.server import TmuxServer
 from node.terminals.tmux import install_hint
-from tests.fakes.ref_stores import store_of
 from tests.process.nodes import git, repository, until
 from tests.process.terminals import (
     ask,
@@ -33,6 +32,7 @@ from tests.process.terminals import (
     tmux,
     wait_for,
 )
+from tests.support.fakes.ref_stores import store_of
 
 pytestmark = needs_tmux
 

@@ -12,8 +12,6 @@ from node.base.operations.caller import CallerGuard
 from node.base.system.processes import descendants
 from node.cli.client import NodeError
 from node.tasks.launcher.executor_handle import read_executor_process
-from tests.fakes.agents import needs, open_agents
-from tests.fakes.operations import OPERATIONS
 from tests.process.nodes import repository, until
 from tests.process.terminals import (
     ask,
@@ -26,6 +24,8 @@ from tests.process.terminals import (
     row_of,
     wait_for,
 )
+from tests.support.fakes.agents import needs, open_agents
+from tests.support.fakes.operations import OPERATIONS
 
 pytestmark = [needs_tmux, needs("claude", "codex")]
 needs_sandbox = pytest.mark.skipif(shutil.which("bwrap") is None, reason="bubblewrap is not installed")

@@ -17,13 +17,13 @@ from typing import Any
 import pytest
 
 from tests.effort import soak_only
-from tests.fakes.agents import Agents, needs, open_agents
-from tests.fakes.checkouts import User, write
-from tests.fakes.ref_stores import store_of, stored_refs
-from tests.fakes.transcripts import Claude, process_note, start_of
 from tests.process.lessons import hook
 from tests.process.nodes import NEAR_S, Node, git, repository, until
 from tests.process.terminals import ask, open_terminal_network, picture
+from tests.support.fakes.agents import Agents, needs, open_agents
+from tests.support.fakes.checkouts import User, write
+from tests.support.fakes.ref_stores import store_of, stored_refs
+from tests.support.fakes.transcripts import Claude, process_note, start_of
 
 pytestmark = needs("tmux")
 Row = dict[str, Any]

@@ -6,10 +6,10 @@ from collections.abc import Iterator
 
 import pytest
 
-from tests.fakes.agents import needs
 from tests.process.moves import Machine, open_machines
 from tests.process.nodes import until
 from tests.process.terminals.test_move_agents import begin
+from tests.support.fakes.agents import needs
 
 pytestmark = needs("claude", "codex", "tmux")
 DRAFT = "drop the zebra table\nbut only after the backup"

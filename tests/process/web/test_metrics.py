@@ -8,10 +8,10 @@ import time
 from http.client import HTTPConnection
 from pathlib import Path
 
-from tests.fakes.transcripts import Claude, claude_usage
 from tests.process.nodes import Node, open_network, until
 from tests.process.prompts import Session
 from tests.process.terminals import ask
+from tests.support.fakes.transcripts import Claude, claude_usage
 
 
 def samples(text: str) -> dict[str, float]:

@@ -13,14 +13,14 @@ from typing import Any
 
 import pytest
 
-from tests.fakes.phones import Visitor, events
-from tests.fakes.ports import free_port
-from tests.fakes.screens import Terminal
-from tests.fakes.webhook import open_webhook
 from tests.features.sessions.test_fleet import CANARY, TOKEN
 from tests.features.web.test_phone import HOSTS, World, answer, refusal, start_fleet
 from tests.process.nodes import open_network, until
 from tests.process.prompts import Session, reply, verb
+from tests.support.fakes.phones import Visitor, events
+from tests.support.fakes.ports import free_port
+from tests.support.fakes.screens import Terminal
+from tests.support.fakes.webhook import open_webhook
 
 
 @pytest.fixture(scope="module")

@@ -11,9 +11,9 @@ from pathlib import Path
 
 import pytest
 
-from tests.fakes.http_client import Client
 from tests.features.web.test_web import World, start_world
 from tests.process.nodes import NEAR_S, open_network, until
+from tests.support.fakes.http_client import Client
 
 
 @pytest.fixture(scope="module")

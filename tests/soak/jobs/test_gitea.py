@@ -4,11 +4,11 @@ import getpass
 
 import pytest
 
-from tests.fakes.forges import NEEDS_GITEA, open_gitea, open_sshd, run_git
 from tests.process.jobs import WRITER, open_job_fleet
 from tests.process.jobs.test_pull_requests import CI, ONE, Scene, settings_for
 from tests.process.nodes import until
 from tests.process.ssh_host import SSHD
+from tests.support.fakes.forges import NEEDS_GITEA, open_gitea, open_sshd, run_git
 
 pytestmark = NEEDS_GITEA
 

@@ -16,8 +16,8 @@ from node.jobs.delivery import replies
 from node.jobs.delivery.find_forge import ForgeSettings
 from node.jobs.delivery.forge import open_forge, verdict_of
 from node.jobs.state.stack import Site
-from tests.fakes.forges import NEEDS_GH, GitHubStandIn, Reply, open_github, publish, run_git
-from tests.fakes.recordings import Player, fetch_recordings, route_of
+from tests.support.fakes.forges import NEEDS_GH, GitHubStandIn, Reply, open_github, publish, run_git
+from tests.support.fakes.recordings import Player, fetch_recordings, route_of
 
 pytestmark = NEEDS_GH
 COMMIT = "1" * 40

@@ -12,10 +12,10 @@ import sys
 
 import pytest
 
-from tests.fakes.agents import PLACES, needs
 from tests.process import jobs
 from tests.process.jobs import PLANNER, REVIEWER, WRITER, letter, open_job_fleet, verdict
 from tests.process.nodes import git, until
+from tests.support.fakes.agents import PLACES, needs
 
 SOURCE = os.environ.get("HIVEMESH_INFLECTION", "")
 COMMIT = "88eefaacf7d0caaa701af7c8ab2d0ab3f17086f1"

@@ -10,10 +10,10 @@ from pathlib import Path
 
 import pytest
 
-from tests.fakes.ports import free_port
 from tests.process.learning.test_model import doctor, node, only_advised, use
 from tests.process.nodes import Node, repository, until
 from tests.process.prompts import Session, verb
+from tests.support.fakes.ports import free_port
 
 __all__ = ["node"]  # fixtures
 

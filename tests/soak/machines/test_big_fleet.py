@@ -20,13 +20,13 @@ from mesh.overlay.peer_selection import DEGREE_MAX
 from mesh.overlay.relay_routes import ASKED_S
 from mesh.replica.join_credentials import decide_move
 from tests.bench.bench_big_fleet import certify
-from tests.fakes.ports import free_port
-from tests.fakes.transcripts import Claude
 from tests.features.limits.test_spend import rows, spend
 from tests.process.coordination import Fleet, operate
 from tests.process.nodes import Node, git, repository, until
 from tests.process.terminals import new, open_terminal_network, wait_for
 from tests.process.windows import open_windows
+from tests.support.fakes.ports import free_port
+from tests.support.fakes.transcripts import Claude
 
 SIZE = 16
 _numbers = itertools.count()

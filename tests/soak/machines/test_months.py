@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from pathlib import Path
 
-from tests.fakes.months import Play, play
+from tests.support.fakes.months import Play, play
 
 
 def test_no_task_is_refused_the_disks_keep_room_and_no_only_copy_goes_unnamed(tmp_path: Path):

@@ -8,9 +8,9 @@ from pathlib import Path
 from mesh.base.db import JOURNAL_BYTES_MAX
 from mesh.base.names import NodeId, unbase32
 from node.base.home.paths import find_home
-from tests.fakes import years
 from tests.process.nodes import open_network, until
 from tests.process.web.test_metrics import read
+from tests.support.fakes import years
 
 
 def test_a_year_of_history_shrinks_to_its_bounds_while_the_node_answers(tmp_path: Path):

@@ -14,8 +14,8 @@ import pytest
 
 from query.server.mcp.tools import TOOLS
 from query.server.routes import ROUTES
-from tests.fakes.query_server import running
 from tests.integration.query.indexing.test_selection import MARK, PUBLIC, fuzz, indexed
+from tests.support.fakes.query_server import running
 
 __all__ = ["indexed"]  # fixtures
 ECHOES = re.compile(r'"unknown_words\\?": ?\[[^]]*|words that the documents never use: [^<]*|<title>[^<]*')

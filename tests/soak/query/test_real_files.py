@@ -3,7 +3,7 @@
 import pytest
 
 from tests.integration.query.indexing.extract.code.test_real_files import check
-from tests.oracles import marks
+from tests.support.oracles import marks
 
 
 @pytest.mark.parametrize("language", ["python", "rust", "go", "javascript", "java", "c"])

@@ -12,9 +12,9 @@ import trio
 from node.base.messages.share import AskIndex
 from node.sessions.share.server import search_index
 from query.semantic.models import Models
-from tests.fakes.onnx import needs_onnx
-from tests.fakes.query_server import index_files, running
 from tests.process.query.test_semantic import DOCS, query
+from tests.support.fakes.onnx import needs_onnx
+from tests.support.fakes.query_server import index_files, running
 
 
 @pytest.fixture(scope="module")

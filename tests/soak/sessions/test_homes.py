@@ -1,8 +1,8 @@
 """A session with 100,000 sub-agents."""
 
 from node.sessions.transcripts import ingest
-from tests.fakes.transcripts import Claude
-from tests.homes.test_homes import home
+from tests.integration.node.sessions.test_homes import home
+from tests.support.fakes.transcripts import Claude
 
 __all__ = ["home"]  # fixtures
 

@@ -6,7 +6,7 @@ from pathlib import Path
 
 import pytest
 
-from tests.walk import find_violations
+from tests.support.walk import find_violations
 
 
 @pytest.mark.parametrize("seed", range(1, 21))

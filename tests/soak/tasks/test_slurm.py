@@ -19,10 +19,10 @@ import trio
 from node.tasks.cluster import slurm as engine
 from node.tasks.cluster.spool import PIECES_MAX
 from node.tasks.state.clusters import Cluster
-from tests.fakes.agents import PLACES, needs
 from tests.process.jobs import PLANNER, WRITER, Fleet, done, letter, open_job_fleet
 from tests.process.nodes import Node, git, until
 from tests.process.slurm import Slurm, needs_slurm, open_slurm
+from tests.support.fakes.agents import PLACES, needs
 
 pytestmark = needs_slurm
 LONG_S = 180

@@ -7,7 +7,7 @@ from pathlib import Path
 
 import pytest
 
-from tests.fakes.replicas import Cast
+from tests.support.fakes.replicas import Cast
 
 
 @pytest.fixture

@@ -23,7 +23,7 @@ from mesh.records.kinds import KINDS, UNKNOWN_QUOTA, rule_of
 from mesh.records.presence import LINKS_MAX
 from mesh.records.record import RECORD_BYTES_MAX, Record, make, quota_group
 from mesh.records.schemas import AboutBody
-from tests.fakes.meshes import NOW, Machine
+from tests.support.fakes.meshes import NOW, Machine
 from tests.unit.mesh.replica.test_replica import SEALED, Cast, Node
 
 MEMBER_BYTES_MAX = (

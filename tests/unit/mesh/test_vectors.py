@@ -1,6 +1,6 @@
 """Golden vectors: the bytes of the protocol, frozen. A change here is a change of the protocol and needs a decision.
 
-Everything is made from fixed seeds, a fixed clock and fixed entropy, and compared with ``tests/vectors/*.json``.
+Everything is made from fixed seeds, a fixed clock and fixed entropy, and compared with ``tests/support/vectors/*.json``.
 ``HIVEMESH_VECTORS=write pytest tests/unit/mesh/test_vectors.py`` writes the files anew.
 """
 
@@ -60,9 +60,9 @@ from mesh.records.schemas import AboutBody, ForgottenBody, SealedBody
 from mesh.records.sealing import FleetSealer
 from mesh.replica.join_credentials import founding
 from mesh.replica.reconcile import BEGIN, END, Index, category_digest
-from tests.fakes.meshes import NOW, NOW_S, Drawn, Machine, Mesh
+from tests.support.fakes.meshes import NOW, NOW_S, Drawn, Machine, Mesh
 
-FOLDER = Path(__file__).parents[2] / "vectors"
+FOLDER = Path(__file__).parents[2] / "support/vectors"
 WRITE = os.environ.get("HIVEMESH_VECTORS") == "write"
 GATE = bytes(range(32))
 FLEET_KEY = bytes(range(32, 64))

@@ -26,8 +26,8 @@ from node.hooks.mcp import command as mcp_command
 from node.inbox.feature import INBOX
 from node.learning.feature import HIVE
 from node.tasks.feature import TASKS
-from tests.fakes.operations import OPERATIONS
-from tests.fakes.plain_node import open_plain_node
+from tests.support.fakes.operations import OPERATIONS
+from tests.support.fakes.plain_node import open_plain_node
 
 ROOT = Path(__file__).parents[3]
 
@@ -41,7 +41,9 @@ def test_operations_and_their_rights_change_only_on_purpose():
     for feature in FEATURES:
         for name in feature.wraps:
             declared[name].setdefault("wrapped_by", []).append(feature.name)
-    assert declared == json.loads((ROOT / "tests/vectors/operations.json").read_text()), "edit that file by hand"
+    assert declared == json.loads((ROOT / "tests/support/vectors/operations.json").read_text()), (
+        "edit that file by hand"
+    )
 
 
 async def test_every_feature_loads_and_has_the_handlers_that_it_declares(tmp_path, monkeypatch):

@@ -14,7 +14,7 @@ from hive.shell.placeholders import fits, widened
 from hive.shell.shell import read_line_untrusted
 from hive.shell.shell_syntax import parse_untrusted
 from tests.effort import soak_only
-from tests.fakes.gate import corpus
+from tests.support.fakes.gate import corpus
 
 WORDS = [
     "a",

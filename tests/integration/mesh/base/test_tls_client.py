@@ -18,8 +18,8 @@ from mesh.base.errors import OurFault, Refused
 from node.base.system.http_client import open_response
 from node.machines.certificates.acme_client import AcmeClient, new_key
 from node.tasks.launcher.bundle import MODULES
-from tests.fakes.phones import Authority
-from tests.fakes.tls_server import HOST, TlsServer
+from tests.support.fakes.phones import Authority
+from tests.support.fakes.tls_server import HOST, TlsServer
 
 CASES = [("valid", True), ("other name", False), ("expired", False), ("not yet valid", False), ("other root", False)]
 

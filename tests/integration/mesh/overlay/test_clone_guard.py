@@ -20,7 +20,7 @@ from mesh.base.names import node_id
 from mesh.overlay import clone_guard as room
 from mesh.records.clone_proof import make_boot
 from mesh.records.kinds import COPY_PROOF, KINDS, LESSON
-from tests.fakes.overlays import Machine, founder, open_machine, until
+from tests.support.fakes.overlays import Machine, founder, open_machine, until
 
 
 @asynccontextmanager

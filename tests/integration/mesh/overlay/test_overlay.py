@@ -14,7 +14,7 @@ from mesh.records.certificates import Expulsion
 from mesh.records.kinds import CERTIFICATE, EXPULSION, LESSON, Role
 from mesh.records.presence import links_stated
 from mesh.records.record import parse_untrusted
-from tests.fakes.overlays import Clock, Machine, founder, open_machine, open_two, until
+from tests.support.fakes.overlays import Clock, Machine, founder, open_machine, open_two, until
 
 PURPOSES = range(64, 72)
 YEAR_MS = 365 * 86_400_000

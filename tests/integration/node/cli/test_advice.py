@@ -7,7 +7,7 @@ import re
 from node.base.command_names import shown_spelling
 from node.cli.commands import FIRST_WORDS
 from node.cli.commands.help.texts import find_command, parser_at
-from tests.fakes.commands import ROOT
+from tests.support.fakes.commands import ROOT
 
 ADVICE = re.compile(
     r"""(?:[:`"']|: |&& |then )hivemesh ([a-z-]+)((?: """

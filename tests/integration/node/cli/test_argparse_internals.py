@@ -12,8 +12,8 @@ import pytest
 
 from node.cli.commands import COMMANDS, command_parser
 from node.cli.commands.self.suggestions import suggest
-from tests.fakes.commands import ROOT, call_here
 from tests.installed import check_help
+from tests.support.fakes.commands import ROOT, call_here
 
 TESTED = {"_SubParsersAction", "_actions", "_check_value", "_negative_number_matcher", "_parse_optional"}
 

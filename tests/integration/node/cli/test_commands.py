@@ -21,9 +21,9 @@ from node.base.operations.questions import Question, answers_of
 from node.cli.commands import COMMANDS
 from node.cli.commands.help.texts import all_texts
 from node.inbox.items.offers import with_offers
-from tests.fakes.answers import EMPTY, HOSTILE, MANY, SESSION, TASK, WAITING
-from tests.fakes.commands import PROGRAM, Ran, call_here, call_process, environ_of, interrupt
-from tests.fakes.daemon import FakeDaemon
+from tests.support.fakes.answers import EMPTY, HOSTILE, MANY, SESSION, TASK, WAITING
+from tests.support.fakes.commands import PROGRAM, Ran, call_here, call_process, environ_of, interrupt
+from tests.support.fakes.daemon import FakeDaemon
 
 ASKING = [
     "show aaaa",

@@ -15,8 +15,8 @@ from node.jobs.delivery.texts import status_of
 from node.jobs.plan.failure_list import FailureList, listing_command, read_failures_untrusted
 from node.jobs.plan.plan import Plan, StepPlan
 from node.jobs.plan.profile import Profile
-from tests.fakes.agents import PLACES
 from tests.sim.jobs import Reply, World
+from tests.support.fakes.agents import PLACES
 
 FIVE = """\
 import pytest

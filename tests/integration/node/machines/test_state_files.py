@@ -34,8 +34,8 @@ from node.hooks.gate.compiled import ANY_ROLE, read_role
 from node.learning.memory import store as memory_store
 from node.machines.doctor.accept_loss import accept_loss
 from node.machines.state_files import keep_damaged_state_files
-from tests.fakes.damage import USUAL_DAMAGE, overwrite
 from tests.process.nodes import until
+from tests.support.fakes.damage import USUAL_DAMAGE, overwrite
 from tests.unit.node.machines.backup.homes import back_up, empty, founded, restore, sql
 
 LESSON = b"k" * 16

@@ -12,7 +12,7 @@ import trio
 from mesh.base.clock import Now, read_clock
 from node.base.system.process_table import process_table
 from node.sessions.status.status_rules import UNKNOWN_MS
-from tests.fakes.transcripts import Codex, process_note, start_of
+from tests.support.fakes.transcripts import Codex, process_note, start_of
 from tests.unit.node.sessions.test_watcher import CANARY, session, world
 
 __all__ = ["world"]  # fixtures

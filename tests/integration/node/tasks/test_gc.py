@@ -19,7 +19,7 @@ from node.tasks.gc import DAY_MS, remove_orphans, sweep_old, tidy_caches
 from node.tasks.launcher.executor_handle import launch, prepare_folder
 from node.tasks.state.result import TaskResult
 from node.tasks.state.task import REQUESTED, WORKED, Key, Task, folder_name
-from tests.fakes.machines import Fleet
+from tests.support.fakes.machines import Fleet
 
 SPEC = TaskSpec(1, (b"true",), "", None, None, 60)
 

@@ -14,8 +14,8 @@ from node.base.operations.call import Call
 from node.tasks.handlers import TaskHandlers
 from node.tasks.requester.request import RunRequest
 from node.tasks.state.output_reader import Frame
-from tests.fakes.machines import Fleet
-from tests.fakes.overlays import until
+from tests.support.fakes.machines import Fleet
+from tests.support.fakes.overlays import until
 
 
 class RecordingCall(Call):

@@ -22,10 +22,10 @@ from node.tasks.requester.request import RunRequest
 from node.tasks.requester.submit import REQUESTED_MAX
 from node.tasks.requester.tracker import OUTPUTS_MAX
 from node.tasks.state.task import Task, exit_code_of
-from tests.fakes.channels import TASK_PURPOSES
-from tests.fakes.machines import Fleet
 from tests.integration.node.tasks.requester.test_tracker import Script, report
 from tests.process.tasks.test_task_system import pair, until
+from tests.support.fakes.channels import TASK_PURPOSES
+from tests.support.fakes.machines import Fleet
 
 
 async def attempts_on_five_workers(tmp_path: Path, program: str) -> list[Task]:

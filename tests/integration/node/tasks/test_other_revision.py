@@ -11,7 +11,7 @@ from node.base.config.run_settings import RunSettings
 from node.tasks.gc import DAY_MS, sweep_old
 from node.tasks.requester.request import RunRequest
 from node.tasks.state.task import WORKED
-from tests.fakes.machines import Fleet
+from tests.support.fakes.machines import Fleet
 
 
 def see_other_revision(monkeypatch, context) -> None:

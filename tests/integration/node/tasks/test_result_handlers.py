@@ -12,8 +12,8 @@ import trio
 from mesh.base.errors import Refused, Usage
 from node.base.operations.call import Call
 from node.tasks.result_handlers import apply_change, show_change
-from tests.fakes.trees import ENVIRON, git, write
 from tests.integration.node.tasks.requester.test_import_result import pair
+from tests.support.fakes.trees import ENVIRON, git, write
 
 
 async def test_a_conflict_comes_with_the_command_that_resolves_it(tmp_path: Path):

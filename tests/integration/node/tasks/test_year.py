@@ -21,8 +21,8 @@ from node.tasks.state.context import TaskSignals
 from node.tasks.state.store import SCHEMA, TaskStore, put_tasks
 from node.tasks.state.task import REQUESTED, WORKED
 from node.tasks.worker.uncollected import MARK
-from tests.fakes import years
-from tests.fakes.machines import Fleet
+from tests.support.fakes import years
+from tests.support.fakes.machines import Fleet
 
 NOW_MS = int(time.time() * 1000)
 ME = years.OTHERS[0]

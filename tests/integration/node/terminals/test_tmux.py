@@ -10,9 +10,9 @@ import trio
 
 from node.terminals import tmux
 from node.terminals.tmux import Pane, Tmux
-from tests.fakes.agents import needs
-from tests.fakes.windows import UserTmux, open_user_tmux
 from tests.process.nodes import until
+from tests.support.fakes.agents import needs
+from tests.support.fakes.windows import UserTmux, open_user_tmux
 
 pytestmark = needs("tmux")
 

@@ -11,9 +11,9 @@ import trio
 from node.base.system.process_terminal import ancestors, tty_of
 from node.base.system.processes import descendants
 from node.terminals.user_tmux import find_user_pane, pane_with_untrusted
-from tests.fakes.agents import needs
-from tests.fakes.windows import PLAIN, open_user_tmux, open_window
 from tests.process.nodes import until
+from tests.support.fakes.agents import needs
+from tests.support.fakes.windows import PLAIN, open_user_tmux, open_window
 
 pytestmark = needs("tmux")
 

@@ -11,11 +11,11 @@ import pytest
 from node.base.system import file_writers, processes
 from node.base.system.file_writers import Writer, find_writers
 from node.machines.upkeep.rescue import list_only_copies, rescue_one
-from tests.fakes.commands import call_here
-from tests.fakes.database_server import checked_rows, open_database_server
-from tests.fakes.destroyed import shell
-from tests.fakes.trees import write
-from tests.fakes.watched import Watched
+from tests.support.fakes.commands import call_here
+from tests.support.fakes.database_server import checked_rows, open_database_server
+from tests.support.fakes.destroyed import shell
+from tests.support.fakes.trees import write
+from tests.support.fakes.watched import Watched
 
 
 @pytest.fixture

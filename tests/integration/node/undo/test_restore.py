@@ -17,7 +17,7 @@ from node.undo.loss import EDITED, IGNORED, UNTRACKED, Loss
 from node.undo.restore import restore
 from node.undo.save import set_aside
 from node.undo.store import Copy, list_copies
-from tests.fakes.destroyed import make_busy_tree, picture, shell
+from tests.support.fakes.destroyed import make_busy_tree, picture, shell
 
 PRUNE = "git reflog expire --expire-unreachable=now refs/heads/main HEAD; git gc -q --prune=now"
 

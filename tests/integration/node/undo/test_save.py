@@ -14,7 +14,7 @@ from node.undo.folders import Parents
 from node.undo.loss import EDITED, IGNORED_BYTES_MAX, Deadline, Limits, Loss, NotSaved
 from node.undo.only_copies import find_only_copies
 from node.undo.save import set_aside
-from tests.fakes.destroyed import make_busy_tree, shell
+from tests.support.fakes.destroyed import make_busy_tree, shell
 
 HOOK = Limits(200_000_000, 60)
 DAY_MS = 86_400_000

@@ -24,10 +24,10 @@ from node.undo.snapshots import changing, scan, selection, tree_store
 from node.undo.snapshots.prune import expire
 from node.undo.snapshots.recorder import Recorder
 from node.undo.store import KEPT_MS
-from tests.fakes.commands import call_here
-from tests.fakes.database_server import checked_rows, open_database_server
-from tests.fakes.destroyed import make_busy_tree, picture, shell
-from tests.fakes.watched import Watched
+from tests.support.fakes.commands import call_here
+from tests.support.fakes.database_server import checked_rows, open_database_server
+from tests.support.fakes.destroyed import make_busy_tree, picture, shell
+from tests.support.fakes.watched import Watched
 
 START = "git init -q; printf '.env\\ndata/\\nout/\\n' > .gitignore; seq 9 | tee a b; git add .; git commit -qm a"
 

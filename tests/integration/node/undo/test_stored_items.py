@@ -17,8 +17,8 @@ from node.undo.same_repository import SameRepository
 from node.undo.snapshots.prune import fit_space
 from node.undo.store import list_copies, make_room
 from node.undo.stored_items import copy_items, delete_stored
-from tests.fakes.destroyed import shell
-from tests.fakes.watched import Watched
+from tests.support.fakes.destroyed import shell
+from tests.support.fakes.watched import Watched
 
 
 def pass_days(monkeypatch: pytest.MonkeyPatch, days: float) -> int:

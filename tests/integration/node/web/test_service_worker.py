@@ -10,7 +10,7 @@ from typing import Any
 import pytest
 
 from node.web.push.message import Message
-from tests.fakes.commands import ROOT
+from tests.support.fakes.commands import ROOT
 
 pytestmark = pytest.mark.skipif(not shutil.which("node"), reason="needs Node.js")
 BROWSER = """

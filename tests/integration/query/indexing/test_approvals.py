@@ -9,8 +9,8 @@ from query.indexing.project_files import ProjectFiles
 from query.indexing.verify import stored_citations, verify
 from query.search.not_indexed import UNREADABLE
 from query.search.stale import is_stale
-from tests.fakes.commands import PROGRAM, call_here, environ_of
-from tests.fakes.indexes import commit, git, rows
+from tests.support.fakes.commands import PROGRAM, call_here, environ_of
+from tests.support.fakes.indexes import commit, git, rows
 from tests.unit.query.indexing.extract.test_embedded import API, notebook
 
 LOGIN = "# Login\n\nUse ghp_" + "a1B2" * 9 + "\n"

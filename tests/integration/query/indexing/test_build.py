@@ -16,7 +16,7 @@ from query.search.index import Index, IndexMeta
 from query.search.question import question_untrusted
 from query.search.spans import Span
 from tests.effort import soak_only
-from tests.fakes.indexes import commit, git, rows, search
+from tests.support.fakes.indexes import commit, git, rows, search
 
 WORDS = ["kettle", "water", "boiling", "vinegar", "thermostat", "lever", "v1.2.3", "heat_plate", "設定方法", "café"]
 META = IndexMeta("p", "c" * 40, "/nowhere", 0)

@@ -8,7 +8,7 @@ from query.indexing.indexer import add_to_index, catch_up, index_repository
 from query.indexing.project_files import ProjectFiles, read_json
 from query.indexing.verify import stored_citations
 from query.search.stale import is_checked
-from tests.fakes.indexes import commit, git
+from tests.support.fakes.indexes import commit, git
 
 BOIL = "# Guide\n\n## Boiling\n\nPress the lever to boil water.\n"
 CODE = 'def pour(cups):\n    """Pour some cups."""\n    return {}\n'

@@ -3,7 +3,7 @@ import pytest
 from query.indexing.encoding import decode_untrusted
 from query.indexing.indexer import index_repository
 from query.indexing.verify import stored_citations, verify
-from tests.fakes.indexes import commit, rows, search
+from tests.support.fakes.indexes import commit, rows, search
 
 PAGE = "# Café\r\n\r\nDie Größe der Tür.\r\n\r\n## Naïve\r\n\r\nA façade of “glass”.\r\n"
 JAPANESE = "# 設定\n\nこの節ではサーバーの設定について説明します。\n"

@@ -3,8 +3,8 @@ import pytest
 from query.indexing.head import check_stale
 from query.search.index import IndexMeta
 from query.search.stale import is_stale
-from tests.fakes.indexes import commit, git
-from tests.fakes.newest_git import use_newest_git
+from tests.support.fakes.indexes import commit, git
+from tests.support.fakes.newest_git import use_newest_git
 
 
 @pytest.mark.parametrize(

@@ -13,7 +13,7 @@ from query.indexing.indexer import index_repository, remove_index
 from query.indexing.status import index_status
 from query.search.index import Index
 from query.semantic.vectors import DIMENSIONS, vectors_path
-from tests.fakes.indexes import commit
+from tests.support.fakes.indexes import commit
 
 
 def spans_of(path: str) -> list[tuple]:

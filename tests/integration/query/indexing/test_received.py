@@ -11,7 +11,7 @@ from mesh.base.errors import Refused
 from query.indexing.head import read_meta
 from query.indexing.indexer import catch_up
 from query.indexing.received import rewrite_index
-from tests.fakes.query_server import index_files
+from tests.support.fakes.query_server import index_files
 
 FILES = {
     "README.md": "# Kettle\n\nBoil water.\n",

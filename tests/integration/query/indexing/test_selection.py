@@ -12,7 +12,7 @@ from mesh.base.errors import Refused
 from query.indexing.indexer import index_repository
 from query.search.index import Index
 from query.server.operations import OPERATIONS, Call, Caller
-from tests.fakes.indexes import commit, git
+from tests.support.fakes.indexes import commit, git
 
 MARK = "zqxcanar"
 PAGE = f"# Kettle\n\nThe kettle has the {MARK} inside.\n"

@@ -18,14 +18,14 @@ import pytest
 
 from node.web.socket_owner import Peer
 from node.web.tokens import VIA_RELAY, Token
-from tests.fakes.agents import Agents, open_agents
-from tests.fakes.checkouts import write
-from tests.fakes.phones import Authority, Visitor
-from tests.fakes.ports import free_port
 from tests.features.fleet import open_network
 from tests.process.nodes import Node, git, repository, until
 from tests.process.terminals import ask, picture, row_of
 from tests.process.web.rights.table import AGENTS, DENIED_COMMAND, PHONES, RAN, WAYS
+from tests.support.fakes.agents import Agents, open_agents
+from tests.support.fakes.checkouts import write
+from tests.support.fakes.phones import Authority, Visitor
+from tests.support.fakes.ports import free_port
 
 DENIED = "content of the denied file"
 ASKED = "content of the file that needs a yes"

@@ -15,12 +15,12 @@ from pathlib import Path
 
 import pytest
 
-from tests.fakes.agents import needs
-from tests.fakes.models import Models
 from tests.process.jobs import REVIEWER, WRITER, open_job_fleet, verdict
 from tests.process.moves import Machine, linked, open_machines
 from tests.process.nodes import Node, git, repository, until
 from tests.process.terminals import ask, new
+from tests.support.fakes.agents import needs
+from tests.support.fakes.models import Models
 
 pytestmark = [needs("claude", "codex", "tmux"), pytest.mark.skipif(not shutil.which("bwrap"), reason="no bubblewrap")]
 READ_ONLY = {"claude": ("--permission-mode", "plan"), "codex": ("--sandbox", "read-only")}

@@ -22,7 +22,6 @@ from node.hooks.mcp.tools import TASK_TOOLS
 from node.jobs.plan.grammar import parse_plan_untrusted
 from node.jobs.plan.profile import Profile
 from node.limits.outage.feature import GO_ON_AFTER_LIMIT
-from tests.fakes.agents import needs
 from tests.features.machines.test_introductions import add
 from tests.process.budgets import rules
 from tests.process.nodes import ROOT, until
@@ -41,6 +40,7 @@ from tests.process.web.rights.table import (
     Apart,
     probes,
 )
+from tests.support.fakes.agents import needs
 
 pytestmark = [needs("tmux", *AGENTS), pytest.mark.skipif(not shutil.which("bwrap"), reason="needs bubblewrap")]
 HANDED_OVER = "whose quota is used up."

@@ -20,12 +20,12 @@ from typing import Any
 import pytest
 
 from node.hooks.mcp.tools import TOOLS
-from tests.fakes.agents import Agents, needs, open_agents
-from tests.fakes.offline import open_offline
 from tests.process.coordination import Fleet, Session, operate
 from tests.process.jobs import kill_tasks
 from tests.process.nodes import ROOT, Node, git, open_network, repository, until
 from tests.process.web.rights import run_all
+from tests.support.fakes.agents import Agents, needs, open_agents
+from tests.support.fakes.offline import open_offline
 
 pytestmark = needs("claude", "codex", "tmux", "bwrap", "curl")
 CANARY = "content of the canary file"

@@ -9,11 +9,11 @@ from pathlib import Path
 
 import pytest
 
-from tests.fakes.agents import Agents, Terminal, needs, open_agents
-from tests.fakes.checkouts import write
-from tests.fakes.offline import open_offline
 from tests.process.nodes import Node, open_network, repository, until
 from tests.process.terminals import ask
+from tests.support.fakes.agents import Agents, Terminal, needs, open_agents
+from tests.support.fakes.checkouts import write
+from tests.support.fakes.offline import open_offline
 
 pytestmark = needs("claude", "tmux")
 

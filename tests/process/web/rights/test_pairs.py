@@ -16,14 +16,14 @@ from typing import Any
 import pytest
 
 from mesh.base.errors import MeshError
-from tests.fakes.agents import needs, open_agents
-from tests.fakes.checkouts import write
 from tests.features.fleet import open_network
 from tests.process.nodes import Node, git, repository, until
 from tests.process.preloaded import Forked
 from tests.process.terminals import ask
 from tests.process.web.rights import declared
 from tests.process.web.rights.table import PAIRS, REQUESTS, Request
+from tests.support.fakes.agents import needs, open_agents
+from tests.support.fakes.checkouts import write
 
 pytestmark = [needs("tmux", "claude"), pytest.mark.skipif(not shutil.which("bwrap"), reason="needs bubblewrap")]
 PLAIN = Request(("run", "laptop", "--", "true"))

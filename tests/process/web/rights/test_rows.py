@@ -5,12 +5,12 @@ from __future__ import annotations
 import json
 from pathlib import Path
 
-from tests.fakes.phones import Visitor
 from tests.features.fleet import open_network
 from tests.process.nodes import ROOT
 from tests.process.terminals import ask
 from tests.process.web.rights import test_effects
 from tests.process.web.rights.table import NOT_CALLED, OPERATIONS, ROUTES, Apart
+from tests.support.fakes.phones import Visitor
 
 HOW = (
     'add a row to {} in tests/process/web/rights/table.py: "NAME": {{valid fields}}. If it gives text to an agent, '
@@ -27,7 +27,7 @@ def test_each_route_has_a_row(tmp_path: Path):
 
 
 def test_each_operation_of_agents_has_a_row():
-    listed = json.loads((ROOT / "tests/vectors/operations.json").read_text())
+    listed = json.loads((ROOT / "tests/support/vectors/operations.json").read_text())
     allowed = {name for name, rights in listed.items() if rights["agents"] != "refused"}
     assert allowed == {*OPERATIONS, *NOT_CALLED}, HOW.format("OPERATIONS")
 

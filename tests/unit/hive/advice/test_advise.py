@@ -8,7 +8,7 @@ from hive.advice import advise as module
 from hive.advice.advise import ADVISED_COMMANDS_MAX, FOREIGN_PATTERNS_MAX, advise
 from hive.shell.pattern import taught_patterns
 from hive.unit import COUNT_MAX
-from tests.fakes.lessons import accepting, by, view_of
+from tests.support.fakes.lessons import accepting, by, view_of
 
 OWN = (
     by("me", 5),

@@ -17,7 +17,7 @@ from hive.knowledge.lessons import Contribution
 from hive.knowledge.view import View
 from hive.observation.text import without_recalled
 from hive.unit import QUOTED, SAID, text_pattern
-from tests.fakes.lessons import NOW_MS, accepting, by, view_of
+from tests.support.fakes.lessons import NOW_MS, accepting, by, view_of
 
 
 def note(text: str, name: str = "me", yes: int = 1, no: int = 0, **more: Any) -> Contribution:

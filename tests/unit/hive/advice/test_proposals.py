@@ -11,7 +11,7 @@ from hive.advice.cases import cases_of
 from hive.advice.conditions import best_condition
 from hive.advice.proposals import YESES_MAX, proposals, threshold
 from hive.unit import Context, OwnDecision, Topic
-from tests.fakes.decisions import decided, no, yes
+from tests.support.fakes.decisions import decided, no, yes
 
 
 def learned(*answers, **options) -> set[str]:

@@ -17,8 +17,8 @@ from hive.unit import LESSON_KIND, QUOTED, text_pattern
 from mesh.base.clock import Now
 from mesh.base.db import Database
 from mesh.base.errors import Refused
-from tests.fakes.lessons import NOW_MS, Unshared, by
-from tests.fakes.records import FakeMesh, FakeNode
+from tests.support.fakes.lessons import NOW_MS, Unshared, by
+from tests.support.fakes.records import FakeMesh, FakeNode
 
 TEXT = "Run the linter first."
 EVES = by("eve", 1, 0, text_pattern(TEXT), category="lesson", tool="Note", stance="note", text=TEXT)

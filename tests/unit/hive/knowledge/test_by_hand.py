@@ -6,8 +6,8 @@ import pytest
 
 from hive.knowledge.by_hand import Statement, evidence_of
 from mesh.base.errors import Usage
-from tests.fakes.lessons import NOW_MS
-from tests.fakes.secrets import SHAPES
+from tests.support.fakes.lessons import NOW_MS
+from tests.support.fakes.secrets import SHAPES
 
 SECRET = SHAPES[0]
 

@@ -22,7 +22,7 @@ from hive.knowledge.count_decisions import (
     with_evidence,
 )
 from hive.unit import COUNT_MAX, TEXT_BYTES_MAX, Context, Finding, Observation, Topic
-from tests.fakes.secrets import CANARY
+from tests.support.fakes.secrets import CANARY
 from tests.unit.hive.redaction.test_redact import MADE_UP, PARTS
 
 NOW_MS = 1_800_000_000_000

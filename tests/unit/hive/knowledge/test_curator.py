@@ -19,8 +19,8 @@ from hive.unit import LESSON_KIND, Observation
 from mesh.base.clock import Now
 from mesh.base.db import Database
 from mesh.base.errors import Refused, Usage
-from tests.fakes.lessons import Unshared, forget
-from tests.fakes.records import FakeMesh, FakeNode
+from tests.support.fakes.lessons import Unshared, forget
+from tests.support.fakes.records import FakeMesh, FakeNode
 from tests.unit.hive.redaction.test_redact import MADE_UP, PARTS
 
 DEADLINE_S = 30

@@ -27,8 +27,8 @@ from mesh.records.kinds import rule_of
 from mesh.records.sealing import FleetSealer
 from node.base.operations.call import Call
 from node.learning.lessons.handlers import HiveHandlers
-from tests.fakes.lessons import forget
-from tests.fakes.records import FakeMesh
+from tests.support.fakes.lessons import forget
+from tests.support.fakes.records import FakeMesh
 from tests.unit.hive.knowledge.test_curator import _stored_under, quick_rounds, running, seen, until  # noqa: F401 - a fixture
 
 NOW_MS = FakeMesh().wall_ms

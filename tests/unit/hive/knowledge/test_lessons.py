@@ -16,7 +16,7 @@ from hive.sharing.reader import AuthorRecords
 from hive.unit import COUNT_MAX, LESSON_KIND, TIME_MS_MAX
 from mesh.base.codec import encode
 from mesh.base.ports import Entry
-from tests.fakes.lessons import NOW_MS, accepting, by, view_of
+from tests.support.fakes.lessons import NOW_MS, accepting, by, view_of
 
 TRUSTED = dict.fromkeys(("ann", "ben", "cat", "dan"), "normal")
 NOTE = {"category": "lesson", "stance": "note", "tool": "Note"}

@@ -18,7 +18,7 @@ from hive.unit import COUNT_MAX
 from mesh.base.db import Database
 from mesh.base.errors import Usage
 from mesh.base.names import base32
-from tests.fakes.lessons import by, node, owner, view_of
+from tests.support.fakes.lessons import by, node, owner, view_of
 
 SEEDS = range(25)
 LEVELS = {"ann": "high", "ben": "normal", "cat": "normal", "dan": "muted"}

@@ -9,7 +9,7 @@ from hive.observation.corrections import correction_untrusted, may_correct
 from hive.observation.signature import OUTPUT_CHARS_MAX, failures_untrusted
 from hive.observation.text import scrubbed, without_recalled, without_split_secrets
 from hive.observation.tracker import BLAME_MS, Change, Tracker, causes_of
-from tests.fakes.secrets import CANARY, ORDINARY, TYPED
+from tests.support.fakes.secrets import CANARY, ORDINARY, TYPED
 
 TOKEN = "gh" + "p_aB3dE5gH7jK9mN1pQ3sT5vW7yZ9bC1eF3hJ5"
 

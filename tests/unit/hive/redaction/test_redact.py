@@ -19,7 +19,7 @@ from hive.redaction.redact import (
     redact_secrets,
     strip_hidden,
 )
-from tests.fakes import secrets
+from tests.support.fakes import secrets
 
 PEM = "-----BEGIN " + "PRIVATE KEY-----\nTk9UQVJFQUxLRVk=\n-----END " + "PRIVATE KEY-----"
 MADE_UP = [

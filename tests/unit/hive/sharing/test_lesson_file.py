@@ -12,8 +12,8 @@ from hive.knowledge import store
 from hive.sharing import imported, lesson_file
 from hive.sharing.lesson_file import FILE_BYTES_MAX, file_json, parse_file_untrusted, unit_json
 from mesh.base.errors import Refused, Usage
-from tests.fakes.secrets import SHAPES
 from tests.fuzz.targets.sharing import NOW_MS, UNITS
+from tests.support.fakes.secrets import SHAPES
 
 
 def parsed(*rows):

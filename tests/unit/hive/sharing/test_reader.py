@@ -6,7 +6,7 @@ import pytest
 
 from hive.sharing.reader import AuthorRecords
 from hive.unit import KEY_BYTES, LESSON_KIND
-from tests.fakes.records import FakeMesh
+from tests.support.fakes.records import FakeMesh
 
 
 @pytest.mark.parametrize(("key", "rejected"), [(b"odd", ["its key is unknown"]), (bytes(KEY_BYTES), [])])

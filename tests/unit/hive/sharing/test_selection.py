@@ -7,7 +7,7 @@ from dataclasses import replace
 import pytest
 
 from hive.sharing.selection import EVERYBODY, Coverage, Offer, Policy, select
-from tests.fakes.lessons import by, owner
+from tests.support.fakes.lessons import by, owner
 
 BEN = owner("ben")
 UNIT = by("me", 1, repository="oaaaaaaaaaaaa").unit

@@ -24,7 +24,7 @@ from hive.shell.pattern import (
     well_escaped,
     wildcards,
 )
-from tests.fakes.secrets import SHAPES
+from tests.support.fakes.secrets import SHAPES
 
 COMMANDS = [
     ("pytest tests/x.py -q", "pytest *"),

@@ -29,7 +29,7 @@ from mesh.base.crypto import (
     verify,
 )
 from mesh.base.errors import PeerFault
-from tests.fakes.meshes import Drawn
+from tests.support.fakes.meshes import Drawn
 
 KEY = SigningKey(bytes(range(32)))
 MESH_A, MESH_B = b"a" * 16, b"b" * 16

@@ -17,7 +17,7 @@ import trio
 from mesh.base import db
 from mesh.base.db import Connection, Database, StorageFull
 from mesh.base.errors import Damaged, MeshError, OurFault, Refused
-from tests.fakes.damage import DAMAGE
+from tests.support.fakes.damage import DAMAGE
 
 SCHEMA = ("CREATE TABLE counter (name TEXT PRIMARY KEY, value INTEGER NOT NULL); CREATE TABLE blob (data BLOB);",)
 

@@ -14,7 +14,7 @@ import pytest
 from mesh.base.db import Connection, StorageFull
 from mesh.base.errors import Damaged, MeshError, OurFault, Refused
 from mesh.base.readonly_db import ReadTooLong, WholeFile, copy_checked, read_foreign, write_whole
-from tests.fakes.damage import DAMAGE, overwrite
+from tests.support.fakes.damage import DAMAGE, overwrite
 
 WHOLE = "CREATE TABLE line (text TEXT NOT NULL)"
 

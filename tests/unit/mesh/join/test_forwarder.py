@@ -17,8 +17,8 @@ from mesh.base.ports import Incoming
 from mesh.join.forwarder import FORWARD_MESSAGES, JOIN_PURPOSE, ChannelPipe, ForwardInvites, JoinForwarder
 from mesh.join.protocol import Joiner
 from mesh.records.invite import BadInvite, InviteBody
-from tests.fakes.channels import FakeNetwork
 from tests.fuzz.targets.join import ASKING
+from tests.support.fakes.channels import FakeNetwork
 from tests.unit.mesh.join.test_invite_issuer import End, Node, join, node, pipe
 
 __all__ = ["node"]  # fixture

@@ -31,7 +31,7 @@ from mesh.replica.group_keys import GroupKeys
 from mesh.replica.join_credentials import JoinCredentials, decide_move, finish_move, founding
 from mesh.replica.keystore import Identity, read_identity
 from mesh.replica.replica import Replica
-from tests.fakes.meshes import NOW, NOW_S, Drawn
+from tests.support.fakes.meshes import NOW, NOW_S, Drawn
 
 WORKING = Role.MEMBER | Role.WORKER
 

@@ -22,7 +22,7 @@ from mesh.join.sas import (
 )
 from mesh.records.invite import LINK_CHARS_MAX, InviteBody, write_link
 from mesh.records.kinds import Role
-from tests.fakes.meshes import NOW_S, Mesh
+from tests.support.fakes.meshes import NOW_S, Mesh
 
 MESH = Mesh("pairwise")
 STUDIO = Introduction("studio", MESH.mesh, MESH.founder.key.public, "ana", 100, False, True)

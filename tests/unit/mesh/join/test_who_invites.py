@@ -21,8 +21,8 @@ from mesh.records.network_keys import network_key_commitment
 from mesh.records.sealing import stand_in_key
 from mesh.replica import store
 from mesh.replica.keystore import Identity
-from tests.fakes.memory_overlay import GROUP_KEY, NETWORK_KEY, keyring_of, pipes
-from tests.fakes.meshes import NOW, NOW_S, Drawn
+from tests.support.fakes.memory_overlay import GROUP_KEY, NETWORK_KEY, keyring_of, pipes
+from tests.support.fakes.meshes import NOW, NOW_S, Drawn
 
 
 def issuer_of(cast, group_key=GROUP_KEY, suspended=bool) -> InviteIssuer:

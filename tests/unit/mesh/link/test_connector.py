@@ -17,9 +17,9 @@ from mesh.link.dial import run_dial
 from mesh.link.http_proxy import PROXY, Proxy
 from mesh.overlay.dial_policy import BackoffSchedule, TokenBucket
 from mesh.overlay.dial_scheduler import _MachinePolicy
-from tests.fakes.links import Machines
-from tests.fakes.tls_server import by_certified_name
-from tests.fakes.tls_server import tls_server as tls_server
+from tests.support.fakes.links import Machines
+from tests.support.fakes.tls_server import by_certified_name
+from tests.support.fakes.tls_server import tls_server as tls_server
 
 URL = "wss://hive.example.org/a"
 

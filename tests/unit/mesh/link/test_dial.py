@@ -18,7 +18,7 @@ from mesh.base.errors import Refused, Unreachable, Usage
 from mesh.link.connector import may_be_denied
 from mesh.link.dial import is_usable, open_join, parse_address, run_dial
 from mesh.link.handshake import HandshakeRefused
-from tests.fakes.links import HOST, Machines, open_port
+from tests.support.fakes.links import HOST, Machines, open_port
 
 
 @pytest.mark.parametrize(

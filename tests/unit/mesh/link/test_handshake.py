@@ -37,7 +37,7 @@ from mesh.records.certificates import LeavingBody
 from mesh.records.kinds import LEAVING, Role
 from mesh.records.network_keys import network_key_commitment
 from mesh.records.record import make
-from tests.fakes.meshes import NOW, NOW_S, Drawn, Machine, Mesh
+from tests.support.fakes.meshes import NOW, NOW_S, Drawn, Machine, Mesh
 
 GATE = bytes(range(32))
 

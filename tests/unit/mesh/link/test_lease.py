@@ -9,8 +9,8 @@ import trio.testing
 from mesh.base.clock import Now
 from mesh.link.keepalive import SILENT_S
 from mesh.link.lease import Lease
-from tests.fakes.memory_overlay import arrived, pipes, sessions, start_links
-from tests.fakes.meshes import NOW, Mesh
+from tests.support.fakes.memory_overlay import arrived, pipes, sessions, start_links
+from tests.support.fakes.meshes import NOW, Mesh
 
 
 @pytest.mark.parametrize("has_given_up", [False, True])

@@ -11,7 +11,7 @@ from mesh.base.errors import Unreachable
 from mesh.base.ports import CHANNEL_MESSAGE_BYTES_MAX, Channel
 from mesh.link.link import INCOMING_MAX, Link
 from mesh.link.mux import CHANNELS_EACH_MAX, STREAM_QUEUE_BYTES_MAX, WINDOW_BYTES
-from tests.fakes.links import open_links, until
+from tests.support.fakes.links import open_links, until
 
 
 async def accept(link: Link) -> Channel:

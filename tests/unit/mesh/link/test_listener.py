@@ -15,7 +15,7 @@ from mesh.link.dial import run_dial
 from mesh.link.handshake import Incompatible
 from mesh.link.listener import HANDSHAKE_S, PortTaken, open_listeners
 from mesh.link.upgrade import CONNECTIONS_MAX, NOT_FOUND, write_hello
-from tests.fakes.links import HOST, Machines, Port, open_port, until
+from tests.support.fakes.links import HOST, Machines, Port, open_port, until
 from tests.unit.mesh.link.test_upgrade import head
 
 

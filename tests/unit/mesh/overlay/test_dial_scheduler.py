@@ -15,8 +15,8 @@ from mesh.overlay import peer_selection as degree
 from mesh.overlay.dial_policy import PAUSED
 from mesh.overlay.overlay import ACCEPTED_MAX
 from mesh.overlay.peer_selection import named_untrusted
-from tests.fakes.overlays import Machine, founder, open_machine, open_two, until
-from tests.fakes.replicas import Cast
+from tests.support.fakes.overlays import Machine, founder, open_machine, open_two, until
+from tests.support.fakes.replicas import Cast
 
 
 async def test_a_sighting_leads_to_a_member_and_a_lie_is_tried_less_and_less(

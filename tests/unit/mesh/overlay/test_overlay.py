@@ -23,9 +23,9 @@ from mesh.records.kinds import LEAVING, LESSON, PRESENCE, Role
 from mesh.records.presence import REVISION, Presence
 from mesh.records.record import parse_untrusted
 from mesh.replica.sync import FORGED_MAX, SETTLE_S
-from tests.fakes.memory_overlay import NETWORK_KEY, arrived, open_site
-from tests.fakes.meshes import NOW, NOW_S
-from tests.fakes.replicas import SEALED
+from tests.support.fakes.memory_overlay import NETWORK_KEY, arrived, open_site
+from tests.support.fakes.meshes import NOW, NOW_S
+from tests.support.fakes.replicas import SEALED
 
 PURPOSE = 9000
 PURPOSES = range(PURPOSE, PURPOSE + 1)

@@ -30,7 +30,7 @@ from mesh.overlay.peer_selection import (
     surplus,
     with_room,
 )
-from tests.fakes.worlds import World
+from tests.support.fakes.worlds import World
 
 
 def ids(count: int) -> list[NodeId]:

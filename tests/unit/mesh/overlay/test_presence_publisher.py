@@ -13,8 +13,8 @@ from mesh.overlay import presence_publisher as room
 from mesh.overlay.presence_publisher import LocalPresence, PresencePublisher
 from mesh.records.kinds import PRESENCE
 from mesh.records.presence import PERIOD_S_MIN
-from tests.fakes.meshes import NOW
-from tests.fakes.overlays import founder, open_machine, until
+from tests.support.fakes.meshes import NOW
+from tests.support.fakes.overlays import founder, open_machine, until
 
 
 async def test_presence_with_a_new_name_reaches_the_others(tmp_path: Path):

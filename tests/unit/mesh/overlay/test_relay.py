@@ -20,9 +20,9 @@ from mesh.records.certificates import Expulsion
 from mesh.records.kinds import EXPULSION, LESSON, Role
 from mesh.replica import store
 from mesh.replica.join_credentials import JoinCredentials
-from tests.fakes import overlays
-from tests.fakes.overlays import WORKING, Machine, founder, open_machine, until
-from tests.fakes.replicas import Cast
+from tests.support.fakes import overlays
+from tests.support.fakes.overlays import WORKING, Machine, founder, open_machine, until
+from tests.support.fakes.replicas import Cast
 
 PURPOSES = range(64, 72)
 NOWHERE = ("127.0.0.1:1",)

@@ -10,7 +10,7 @@ from mesh.base.errors import PeerFault, Unreachable
 from mesh.base.names import NodeId
 from mesh.link.transport import MESSAGE_BYTES_MAX
 from mesh.overlay.relay_transport import PIECE_BYTES_MAX, CircuitPipe
-from tests.fakes.channels import FakeChannel, FakeNetwork
+from tests.support.fakes.channels import FakeChannel, FakeNetwork
 
 A, B = NodeId(b"a" * 16), NodeId(b"b" * 16)
 

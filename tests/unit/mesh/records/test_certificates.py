@@ -18,9 +18,9 @@ from mesh.records.certificates import LIFE_S, RENEW_GRACE_S, Genesis, certificat
 from mesh.records.kinds import CERTIFICATE, LESSON, Role
 from mesh.records.members import Members
 from mesh.records.record import Record, Verdict, make
-from tests.fakes.meshes import NOW_S, Machine, Mesh
-from tests.fakes.overlays import Clock, founder, open_machine, until
-from tests.fakes.overlays import Machine as LinkedMachine
+from tests.support.fakes.meshes import NOW_S, Machine, Mesh
+from tests.support.fakes.overlays import Clock, founder, open_machine, until
+from tests.support.fakes.overlays import Machine as LinkedMachine
 
 DAY_S = 86_400
 ADMIN = Role.ADMIN | Role.MEMBER

@@ -31,7 +31,7 @@ from mesh.records.clone_proof import (
 from mesh.records.kinds import COPY_PROOF, PRESENCE
 from mesh.records.presence import Presence
 from mesh.records.record import Record, Verdict, make
-from tests.fakes.meshes import NOW, Drawn, Machine, Mesh
+from tests.support.fakes.meshes import NOW, Drawn, Machine, Mesh
 
 T0 = NOW.wall_ms
 GATE = b"g" * 32

@@ -19,7 +19,7 @@ from mesh.records.presence import Presence
 from mesh.records.record import BODY_BYTES_MAX, RECORD_BYTES_MAX, Author, Verdict, admit, make
 from mesh.records.rotation import RotationBody, SuccessionBody
 from mesh.records.schemas import BODIES, AboutBody, ForgottenBody, SealedBody
-from tests.fakes.meshes import NOW, Machine, Mesh
+from tests.support.fakes.meshes import NOW, Machine, Mesh
 
 SELF, SAME, OTHER = Subject.SELF, Subject.SAME_OWNER, Subject.OTHER
 V, M, W, R, A = Role.VIEWER, Role.MEMBER, Role.WORKER, Role.RELAY, Role.ADMIN

@@ -31,7 +31,7 @@ from mesh.records.certificates import (
 from mesh.records.kinds import CERTIFICATE, EXPULSION, LEAVING, Role
 from mesh.records.members import CLOCK_SKEW_S, Members
 from mesh.records.record import Record, Verdict, make
-from tests.fakes.meshes import NOW_S, WORKING, Drawn, Machine, Mesh
+from tests.support.fakes.meshes import NOW_S, WORKING, Drawn, Machine, Mesh
 
 ADMIN = Role.ADMIN | Role.MEMBER
 

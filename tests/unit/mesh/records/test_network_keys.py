@@ -9,7 +9,7 @@ from mesh.records.certificates import LIFE_S, EpochBody
 from mesh.records.kinds import EPOCH, Role
 from mesh.records.network_keys import FULL_MAX, RING_MAX, lacking, network_key_commitment, ring
 from mesh.records.record import Record, make
-from tests.fakes.meshes import NOW, Mesh
+from tests.support.fakes.meshes import NOW, Mesh
 
 KEYS = [bytes([number]) * 32 for number in range(100)]
 DAY_MS = 86_400_000

@@ -22,7 +22,7 @@ from mesh.records.offline_root import (
     write_words,
 )
 from mesh.records.record import Verdict
-from tests.fakes.meshes import NOW, NOW_S, Mesh
+from tests.support.fakes.meshes import NOW, NOW_S, Mesh
 
 MESH = Mesh("root")
 MINI = MESH.machine("mini")

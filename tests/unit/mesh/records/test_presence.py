@@ -40,8 +40,8 @@ from mesh.records.presence import (
     states_link,
 )
 from mesh.records.record import Record
-from tests.fakes.meshes import Mesh
-from tests.fakes.worlds import World
+from tests.support.fakes.meshes import Mesh
+from tests.support.fakes.worlds import World
 
 T = 30
 NOW_S = 10_000.0

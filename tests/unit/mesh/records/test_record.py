@@ -31,8 +31,8 @@ from mesh.records.record import (
 )
 from mesh.records.rotation import RotationBody
 from mesh.records.schemas import BODIES, AboutBody, SealedBody
-from tests.fakes.meshes import NOW, Mesh
-from tests.fakes.record_join import join
+from tests.support.fakes.meshes import NOW, Mesh
+from tests.support.fakes.record_join import join
 
 MESH = Mesh("records")
 MINE = MESH.machine("mine")

@@ -27,7 +27,7 @@ from mesh.records.rotation import (
     possible_ms,
     successor,
 )
-from tests.fakes.meshes import NOW_S, Machine, Mesh
+from tests.support.fakes.meshes import NOW_S, Machine, Mesh
 
 ADMIN = Role.ADMIN | Role.MEMBER
 NOBODY = NodeId(bytes(16))

@@ -18,7 +18,7 @@ from mesh.records.kinds import KINDS, Role, rule_of
 from mesh.records.presence import LINKS_MAX, Presence
 from mesh.records.rotation import RotationBody, SuccessionBody
 from mesh.records.schemas import ABOUT_BYTES_MAX, BODIES, SEALED_PLAIN_BYTES_MAX, AboutBody, ForgottenBody, SealedBody
-from tests.fakes.meshes import Mesh
+from tests.support.fakes.meshes import Mesh
 
 MESH = Mesh("schemas")
 NODE = MESH.founder.node

@@ -11,7 +11,7 @@ from mesh.base.names import NodeId
 from mesh.base.ports import Sealer
 from mesh.records.kinds import KINDS, LESSON
 from mesh.records.sealing import FleetSealer
-from tests.fakes.records import FakeMesh
+from tests.support.fakes.records import FakeMesh
 
 A, B, STRANGER = NodeId(b"a" * 16), NodeId(b"b" * 16), NodeId(b"s" * 16)
 

@@ -16,7 +16,7 @@ from mesh.link.messages import NAME_BYTES
 from mesh.records.kinds import GRANT, LESSON, PRESENCE, ROTATION, SESSION, SKEW_MS, SUCCESSION, Category, rule_of
 from mesh.replica import store
 from mesh.replica.category_index import CategoryIndexes
-from tests.fakes.meshes import NOW, Mesh
+from tests.support.fakes.meshes import NOW, Mesh
 
 NOW_MS = NOW.wall_ms
 MESH = Mesh("lanes")

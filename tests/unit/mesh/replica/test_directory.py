@@ -8,8 +8,8 @@ from mesh.records import kinds
 from mesh.records.certificates import Expulsion, LeavingBody
 from mesh.records.kinds import DAY_MS, Role
 from mesh.replica.directory import CACHED_S_A_MEMBER, JUST_JOINED_S, LARGE_MESH
-from tests.fakes.meshes import NOW, Machine
-from tests.fakes.replicas import Cast
+from tests.support.fakes.meshes import NOW, Machine
+from tests.support.fakes.replicas import Cast
 
 
 async def test_members_are_listed_with_state_owner_and_presence(cast: Cast):

@@ -8,8 +8,8 @@ from mesh.base.errors import OurFault
 from mesh.base.names import NodeId
 from mesh.records.record import parse_untrusted
 from mesh.replica import store
-from tests.fakes.meshes import NOW
-from tests.fakes.replicas import UNKNOWN, Cast, Node
+from tests.support.fakes.meshes import NOW
+from tests.support.fakes.replicas import UNKNOWN, Cast, Node
 
 VERSION = NOW.wall_ms << 16
 

@@ -9,7 +9,7 @@ import trio
 
 from mesh.records.kinds import FORGOTTEN
 from mesh.replica.forgotten import RENEW_MS, ForgottenMachines
-from tests.fakes.overlays import Clock, founder, open_machine, open_two, until
+from tests.support.fakes.overlays import Clock, founder, open_machine, open_two, until
 
 
 async def test_a_machine_is_forgotten_on_all_machines_of_its_owner_and_on_no_other(tmp_path: Path):

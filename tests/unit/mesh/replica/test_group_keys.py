@@ -15,7 +15,7 @@ from mesh.records.certificates import Expulsion
 from mesh.records.kinds import EXPULSION, SESSION, WAITING, Role
 from mesh.records.network_keys import FULL_MAX, network_key_commitment
 from mesh.replica.group_keys import group_key_commitment, group_key_number
-from tests.fakes.overlays import Clock, founder, open_machine, open_two, until
+from tests.support.fakes.overlays import Clock, founder, open_machine, open_two, until
 
 
 async def test_a_new_network_key_reaches_every_member_and_a_group_key_only_the_owners_machines(tmp_path: Path):

@@ -14,7 +14,7 @@ from mesh.replica import store
 from mesh.replica.keystore import Identity
 from mesh.replica.promotion import CERTIFY_MS, PROMOTED, members_to_certify
 from mesh.replica.rotate_key import ROTATION_MESSAGES, KeyRotation, Successor, only_one
-from tests.fakes.meshes import NOW, NOW_S, Drawn
+from tests.support.fakes.meshes import NOW, NOW_S, Drawn
 
 
 def rotation_of(node) -> KeyRotation:

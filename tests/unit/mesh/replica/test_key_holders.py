@@ -10,8 +10,8 @@ from mesh.records.kinds import EPOCH, FLEET_EPOCH, LEAVING, Role
 from mesh.records.network_keys import network_key_commitment
 from mesh.records.sealing import FleetSealer, stand_in_key
 from mesh.replica.group_keys import GroupKeys, group_key_commitment
-from tests.fakes.memory_overlay import GROUP_KEY, NETWORK_KEY, keyring_of
-from tests.fakes.meshes import NOW, NOW_S, Drawn
+from tests.support.fakes.memory_overlay import GROUP_KEY, NETWORK_KEY, keyring_of
+from tests.support.fakes.meshes import NOW, NOW_S, Drawn
 
 BOTH = (network_key_commitment(NETWORK_KEY), group_key_commitment(GROUP_KEY))
 

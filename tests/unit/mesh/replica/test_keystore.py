@@ -27,7 +27,7 @@ from mesh.replica import keystore as room
 from mesh.replica import store
 from mesh.replica.join_credentials import JoinCredentials, decide_move, finish_move, founding, is_fresh
 from mesh.replica.keystore import FLEET, GATE, Identity, read_identity, read_key, write_key
-from tests.fakes.meshes import NOW, Drawn
+from tests.support.fakes.meshes import NOW, Drawn
 
 
 def goods(seed: object) -> JoinCredentials:

@@ -18,7 +18,7 @@ from mesh.replica import store
 from mesh.replica.keystore import Identity, read_key
 from mesh.replica.promotion import PROMOTION_MESSAGES, OwnerKey, OwnerKeyReceiver, OwnerKeyStored
 from mesh.replica.replica import Replica
-from tests.fakes.meshes import NOW, Drawn, Machine, Mesh
+from tests.support.fakes.meshes import NOW, Drawn, Machine, Mesh
 
 
 class Home:

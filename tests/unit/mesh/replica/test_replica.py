@@ -29,8 +29,8 @@ from mesh.records.record import Record, Verdict, make, parse_untrusted
 from mesh.records.schemas import AboutBody
 from mesh.replica import replica, store
 from mesh.replica.reconcile import CATEGORIES, Message, Reconciler, batches
-from tests.fakes.meshes import NOW, Machine
-from tests.fakes.replicas import SEALED, UNKNOWN, Cast, Node
+from tests.support.fakes.meshes import NOW, Machine
+from tests.support.fakes.replicas import SEALED, UNKNOWN, Cast, Node
 
 # Publishing -----------------------------------------------------------------------------------------------------------
 

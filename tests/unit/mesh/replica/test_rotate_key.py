@@ -24,7 +24,7 @@ from mesh.records.rotation import ASKED_MS_MAX, DAY_MS
 from mesh.replica import store
 from mesh.replica.keystore import finish_rotation, has_next_key, make_next_key, read_identity, read_key
 from mesh.replica.rotate_key import PURPOSE, ROTATION_MESSAGES, Acknowledged, KeyRotation, Successor, only_one
-from tests.fakes.overlays import Clock, Machine, founder, open_machine, open_two, until
+from tests.support.fakes.overlays import Clock, Machine, founder, open_machine, open_two, until
 
 
 def rotating(machine: Machine, clock: Any = None) -> KeyRotation:

@@ -25,8 +25,8 @@ from mesh.records.record import KEPT_IF_EXPELLED, Record, expires_ms, make
 from mesh.records.schemas import AboutBody, SealedBody
 from mesh.replica import store
 from mesh.replica.category_index import CategoryIndexes
-from tests.fakes.meshes import NOW, NOW_S, Mesh
-from tests.fakes.record_join import join
+from tests.support.fakes.meshes import NOW, NOW_S, Mesh
+from tests.support.fakes.record_join import join
 
 MESH = Mesh("store")
 MINE = MESH.machine("mine")

@@ -25,8 +25,8 @@ from mesh.replica import sync as room
 from mesh.replica.reconcile import CATEGORIES, batches
 from mesh.replica.replica import Replica
 from mesh.replica.sync import FORGED_MAX, PeerSync
-from tests.fakes.links import open_links
-from tests.fakes.overlays import Machine, founder, open_machine, open_two, until
+from tests.support.fakes.links import open_links
+from tests.support.fakes.overlays import Machine, founder, open_machine, open_two, until
 
 PURPOSES = range(64, 72)
 

@@ -15,7 +15,7 @@ from node.base.home.lock import make_home
 from node.base.home.paths import Home, find_home
 from node.cli import client
 from node.cli.client import NodeError, call, stream
-from tests.fakes.daemon import FakeDaemon
+from tests.support.fakes.daemon import FakeDaemon
 
 
 @pytest.fixture

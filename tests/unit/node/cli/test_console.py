@@ -14,7 +14,7 @@ from hypothesis import strategies as st
 
 from mesh.base.errors import Refused
 from node.cli.console import Console, age, counted, shown, size
-from tests.fakes.commands import ROOT
+from tests.support.fakes.commands import ROOT
 
 
 @given(st.text())

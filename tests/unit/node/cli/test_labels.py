@@ -9,10 +9,10 @@ import pytest
 
 from node.base.home.paths import find_home
 from node.base.projects.clones import Clones, note_clones
-from tests.fakes.answers import MANY, SESSION, TASK, WAITING
-from tests.fakes.commands import PROGRAM, call_here, environ_of
-from tests.fakes.daemon import FakeDaemon
-from tests.fakes.screens import Terminal
+from tests.support.fakes.answers import MANY, SESSION, TASK, WAITING
+from tests.support.fakes.commands import PROGRAM, call_here, environ_of
+from tests.support.fakes.daemon import FakeDaemon
+from tests.support.fakes.screens import Terminal
 
 ORIGIN, FORK, ROOT = "o" + "1" * 12, "o" + "2" * 12, "r" + "3" * 12
 MINI = {"node": "k7q2aaaa", "name": "mini"}

@@ -11,10 +11,10 @@ from node.base.home.paths import find_home
 from node.cli.client import ANSWER_S
 from node.cli.commands import status
 from node.inbox.items.offers import with_offers
-from tests.fakes.answers import INVITE, MANY, TASK, WAITING
-from tests.fakes.commands import PROGRAM, call_here, environ_of
-from tests.fakes.daemon import FakeDaemon
-from tests.fakes.screens import Terminal
+from tests.support.fakes.answers import INVITE, MANY, TASK, WAITING
+from tests.support.fakes.commands import PROGRAM, call_here, environ_of
+from tests.support.fakes.daemon import FakeDaemon
+from tests.support.fakes.screens import Terminal
 
 ISSUED = [
     {"node": name, "name": name, "label": name, "kept": name == "old", "first_seen": None}

@@ -10,8 +10,8 @@ import pytest
 
 from node.base.home.paths import find_home
 from node.cli.names.targets import best_matches, split_machine, targets_of
-from tests.fakes.commands import call_here
-from tests.fakes.daemon import FakeDaemon
+from tests.support.fakes.commands import call_here
+from tests.support.fakes.daemon import FakeDaemon
 
 SESSION, OTHER = "8be95b7b-11aa-4c4c-9f00-5d1e2f3a4b5c", "8be91111-22bb-4c4c-9f00-5d1e2f3a4b5c"
 TERMINAL, TASK = "uxosq2n4zysjtbheoro4gnhwm6", "apifnp4zysjtbheoro4gnhwm64"

@@ -11,10 +11,10 @@ from node.cli.commands import parse_words
 from node.cli.compat.brain import lite_lines
 from node.cli.compat.commands import TABLE, _find, translate
 from node.cli.console import Console
-from tests.fakes.answers import MANY
-from tests.fakes.commands import call_here
-from tests.fakes.daemon import FakeDaemon
-from tests.fakes.old_lines import (
+from tests.support.fakes.answers import MANY
+from tests.support.fakes.commands import call_here
+from tests.support.fakes.daemon import FakeDaemon
+from tests.support.fakes.old_lines import (
     ANSWERED,
     ASKING,
     IN_THE_WALK,

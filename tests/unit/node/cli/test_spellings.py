@@ -7,7 +7,7 @@ import json
 import pytest
 
 from node.base.command_names import RELEASED_AS, SHOWN_AS, SUPERSEDED_BY, spellings
-from tests.fakes.commands import call_here
+from tests.support.fakes.commands import call_here
 
 
 def test_an_old_name_is_refused_and_the_command_of_today_named(tmp_path):

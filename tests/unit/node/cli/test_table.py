@@ -14,10 +14,10 @@ from node.base.home.paths import find_home
 from node.cli import table
 from node.cli.table import Column, table_lines
 from node.cli.text_width import width_of
-from tests.fakes.answers import GRANT, LESSON, MANY, OPEN_INVITE, PEER, SESSION, TASK
-from tests.fakes.commands import PROGRAM, call_here, environ_of
-from tests.fakes.daemon import FakeDaemon
-from tests.fakes.screens import Terminal
+from tests.support.fakes.answers import GRANT, LESSON, MANY, OPEN_INVITE, PEER, SESSION, TASK
+from tests.support.fakes.commands import PROGRAM, call_here, environ_of
+from tests.support.fakes.daemon import FakeDaemon
+from tests.support.fakes.screens import Terminal
 
 
 def test_columns_line_up_and_unknown_is_a_dash():

@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 
 from node.cli.shared import right_questions
-from tests.fakes.command_user import Once, User, refusal
+from tests.support.fakes.command_user import Once, User, refusal
 
 QUESTION = {"text": "Send them?", "default": "yes", "choices": ["yes", "no", "choose"], "digest": "d1"}
 QUESTION |= {"paths": [{"path": ".env", "files": 1}, {"path": "build", "files": 1}]}

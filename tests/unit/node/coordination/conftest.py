@@ -1,3 +1,3 @@
 """Fixtures of these tests."""
 
-from tests.fakes.desks import desk  # noqa: F401
+from tests.support.fakes.desks import desk  # noqa: F401

@@ -23,9 +23,9 @@ from node.hooks.program import Hook
 from node.hooks.protocol import CONSULT, PERMISSION_REQUEST, PRE_TOOL_USE, TOOL_INPUT_BYTES_MAX
 from node.hooks.spool import SPOOL
 from node.hooks.task_hook import TaskHook
-from tests.fakes.gate import Gate
-from tests.fakes.trees import write
-from tests.fakes.worker import files_in
+from tests.support.fakes.gate import Gate
+from tests.support.fakes.trees import write
+from tests.support.fakes.worker import files_in
 
 DENY, ASK = 'deny command="make deploy"', 'ask command="make release"'
 YES = {"verdict": "allow"}

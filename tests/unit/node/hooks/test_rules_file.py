@@ -9,7 +9,7 @@ import pytest
 
 from node.base.home.paths import find_home
 from node.hooks.rules_file import write_rules_file
-from tests.fakes.gate import Gate
+from tests.support.fakes.gate import Gate
 
 
 def test_it_protects_the_home_denies_dangers_as_set_and_holds_no_secret_address(

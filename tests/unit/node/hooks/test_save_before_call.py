@@ -8,8 +8,8 @@ from pathlib import Path
 import pytest
 
 from node.hooks import save_before_call
-from tests.fakes.destroyed import shell
-from tests.fakes.watched import Watched
+from tests.support.fakes.destroyed import shell
+from tests.support.fakes.watched import Watched
 
 LARGE = "seq 999 >"
 

@@ -3,7 +3,7 @@ from pathlib import Path
 
 import pytest
 
-from tests.fakes.inbox_machine import Laptop, open_laptop
+from tests.support.fakes.inbox_machine import Laptop, open_laptop
 
 
 @pytest.fixture

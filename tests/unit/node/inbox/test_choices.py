@@ -17,7 +17,7 @@ from node.inbox.items.offers import read_picks, with_offers
 from node.inbox.records import BODY_BYTES_MAX
 from node.inbox.sources.questions import chosen
 from node.tasks.agent.prompt_format import encode_answer, question_body, read_question_untrusted
-from tests.fakes.questions import random_questions
+from tests.support.fakes.questions import random_questions
 from tests.unit.node.inbox.test_prompt_format import TASK, asked
 
 TABLE = Asked("Go on?", (Choice("Yes: drop it", "for good"), Choice("Yes: keep it")))

@@ -25,8 +25,8 @@ from node.inbox.items.upkeep import Upkeep
 from node.inbox.notices.feature import RULES
 from node.inbox.records import WAITING_KIND, WaitingRecords
 from node.inbox.sources.questions import Proposal
-from tests.fakes.inbox_machine import SECRET, Laptop
-from tests.fakes.machines import MESH, Machine
+from tests.support.fakes.inbox_machine import SECRET, Laptop
+from tests.support.fakes.machines import MESH, Machine
 
 
 async def listed(laptop: Laptop, agent_of: str | None = None, **args: object) -> list[Any]:

@@ -17,7 +17,7 @@ from node.inbox.check_answer import ALLOW, DENY
 from node.inbox.records import QUOTA, WAITING_KIND, WaitingRecords
 from node.tasks.service import Tasks
 from node.tasks.state.task import WORKED, Key, Task
-from tests.fakes.machines import MESH, Fleet, Machine
+from tests.support.fakes.machines import MESH, Fleet, Machine
 
 
 async def asking(machine: Machine, works: Tasks, requester: Machine, number: int = 1) -> Task:
@@ -79,7 +79,7 @@ async def test_records_are_encrypted_for_the_owners_machines(tmp_path: Path):
 async def test_a_request_outlasts_more_answered_ones_than_the_mesh_keeps_records(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ):
-    monkeypatch.setattr("tests.fakes.records.QUOTA", QUOTA)
+    monkeypatch.setattr("tests.support.fakes.records.QUOTA", QUOTA)
     fleet = Fleet(tmp_path)
     machines = fleet.machine("mini"), fleet.machine("phone")
     here, there = (WaitingRecords(one.directory, one.records, one.sealer, tuple) for one in machines)

@@ -12,7 +12,7 @@ from node.base.agents.transcript import Kind
 from node.base.messages.inbox import PASS
 from node.hooks.protocol import WAS_UNCOUNTED
 from node.inbox.items.upkeep import Upkeep
-from tests.fakes.inbox_machine import Laptop
+from tests.support.fakes.inbox_machine import Laptop
 
 
 @pytest.mark.parametrize("is_uncounted", [True, False])

@@ -9,7 +9,7 @@ from node.base.peers.approvals import push_effect
 from node.base.peers.rights import RightSettings
 from node.inbox.check_answer import DENY
 from node.inbox.sources.questions import Proposal, Question
-from tests.fakes.inbox_machine import SECRET, Laptop
+from tests.support.fakes.inbox_machine import SECRET, Laptop
 
 
 class Settled(list[tuple[object, ...]]):

@@ -12,7 +12,7 @@ from node.base.config.settings import Settings, load_settings
 from node.base.home.paths import find_home
 from node.inbox.check_answer import ALLOW, DENY
 from node.inbox.sources.reply_consent import ReplyConsent
-from tests.fakes.inbox_machine import Laptop
+from tests.support.fakes.inbox_machine import Laptop
 
 
 class SettingsFile:

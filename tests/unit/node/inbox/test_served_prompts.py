@@ -20,8 +20,8 @@ from node.base.messages.inbox import DIALOG, THERE
 from node.inbox.sources import plans, served_prompts
 from node.inbox.sources.served_prompts import ServedPrompts, shows
 from node.sessions.status.summary import SessionState
-from tests.fakes.inbox_machine import SECRET, Laptop
 from tests.fuzz.targets.share import BODY
+from tests.support.fakes.inbox_machine import SECRET, Laptop
 
 
 def prompt_of(laptop: Laptop, command: str) -> ServedPrompt:

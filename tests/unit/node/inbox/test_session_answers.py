@@ -19,7 +19,7 @@ from node.inbox.check_answer import DENY
 from node.inbox.items.call_text import CallText
 from node.inbox.items.open_items import OpenItem
 from node.inbox.sources.session_answers import form_reply
-from tests.fakes.inbox_machine import SECRET, Laptop
+from tests.support.fakes.inbox_machine import SECRET, Laptop
 
 DANGEROUS = {"verdict": "ask", "reason": "it forces a push"}
 QUESTION = {"questions": [{"question": "Which?", "options": [{"label": "red"}, {"label": "green"}]}]}

@@ -35,8 +35,8 @@ from node.inbox.sources.questions import Proposal
 from node.inbox.sources.repeat_call import RepeatRequests
 from node.inbox.sources.session_answers import PASS_MS
 from node.sessions.say import store as say_store
-from tests.fakes.inbox import OwnSources
-from tests.fakes.machines import Fleet
+from tests.support.fakes.inbox import OwnSources
+from tests.support.fakes.machines import Fleet
 from tests.unit.node.sessions.say.test_delivery import Machine
 
 

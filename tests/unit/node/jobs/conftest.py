@@ -1,5 +1,5 @@
 """Fixtures of the tests of jobs."""
 
-from tests.fakes.job_home import home
+from tests.support.fakes.job_home import home
 
 __all__ = ["home"]

@@ -19,7 +19,18 @@ from node.jobs.rights import may_give_commands
 from node.jobs.state.stack import Site, Stack
 from node.jobs.state.update import Update
 from node.tasks.requester.agent_limits import caller_id
-from tests.fakes.job_home import AGENT, COMMAND, FROM_LAPTOP, JOB, LAPTOP, MINI, STRANGER, member, refused, returning
+from tests.support.fakes.job_home import (
+    AGENT,
+    COMMAND,
+    FROM_LAPTOP,
+    JOB,
+    LAPTOP,
+    MINI,
+    STRANGER,
+    member,
+    refused,
+    returning,
+)
 
 
 async def test_only_a_known_machine_that_may_answer_here_steers_a_job(home):

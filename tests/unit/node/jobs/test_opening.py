@@ -10,7 +10,7 @@ from node.jobs import open as opening
 from node.jobs.state.actions import AskModel
 from node.jobs.work import model, work
 from node.jobs.work.ports import JobSite
-from tests.fakes.job_home import refused, returning
+from tests.support.fakes.job_home import refused, returning
 
 
 async def test_no_job_goes_on_while_a_new_version_is_on_trial(monkeypatch):

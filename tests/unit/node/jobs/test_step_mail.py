@@ -11,8 +11,8 @@ from node.coordination.mail.message import Message
 from node.coordination.mail.state import id_from
 from node.coordination.roles.address import Holder
 from node.jobs.step_mail import StepMail
-from tests.fakes.desks import Desk
-from tests.fakes.desks import desk as desk
+from tests.support.fakes.desks import Desk
+from tests.support.fakes.desks import desk as desk
 
 
 def step_mail(desk: Desk, *holders: Holder) -> StepMail:

@@ -15,9 +15,9 @@ from node.coordination.handoffs.trees import Trees
 from node.coordination.mail.message import Address, Draft, Message
 from node.coordination.roles.proven_caller import SUPERVISOR, Party
 from node.jobs.supervisor_mail import SupervisorMail
-from tests.fakes.desks import Desk, Later
-from tests.fakes.desks import desk as desk
-from tests.fakes.trees import git
+from tests.support.fakes.desks import Desk, Later
+from tests.support.fakes.desks import desk as desk
+from tests.support.fakes.trees import git
 
 
 class Office:

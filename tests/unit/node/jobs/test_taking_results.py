@@ -22,7 +22,7 @@ from node.jobs.state.stack import Caution
 from node.jobs.state.update import Update
 from node.jobs.work.ports import Machine
 from node.tasks.apply.change import Written
-from tests.fakes.job_home import AGENT, FROM_LAPTOP, JOB, refused, returning
+from tests.support.fakes.job_home import AGENT, FROM_LAPTOP, JOB, refused, returning
 
 LINE = "1" * 40
 MOVED = Update(LINE, *["2" * 40] * 4)

@@ -17,8 +17,8 @@ from node.jobs.state.actions import RunAgent
 from node.jobs.state.events import Ended, Order
 from node.jobs.work.choose_machine import SANDBOX
 from node.undo.store import list_copies
-from tests.fakes.job_home import AGENT, JOB, refused, returning
-from tests.fakes.trees import git, make_repository
+from tests.support.fakes.job_home import AGENT, JOB, refused, returning
+from tests.support.fakes.trees import git, make_repository
 
 FILE = 'budget_usd = 99\n[[task]]\nname = "one"\nrun = "make"\n'
 

@@ -12,9 +12,9 @@ from hive.knowledge import store as hive_store
 from hive.knowledge.curator import Curator
 from mesh.base.clock import Now
 from mesh.base.db import Database
-from tests.fakes.desks import desk  # noqa: F401
-from tests.fakes.lessons import Unshared
-from tests.fakes.records import FakeMesh, FakeNode
+from tests.support.fakes.desks import desk  # noqa: F401
+from tests.support.fakes.lessons import Unshared
+from tests.support.fakes.records import FakeMesh, FakeNode
 
 
 @pytest.fixture

@@ -22,7 +22,7 @@ from node.limits.spend.handlers import SpendHandlers
 from node.limits.spend.task_sessions import TaskSessions
 from node.tasks.state.task import WORKED
 from node.terminals.feature import TERMINALS
-from tests.fakes.desks import NO_JOURNAL, Desk, returning
+from tests.support.fakes.desks import NO_JOURNAL, Desk, returning
 
 
 @pytest.mark.parametrize("sender", ["speaks", "member", "another person's"])

@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 
 from mesh.base.errors import Refused
-from tests.fakes.desks import Desk
+from tests.support.fakes.desks import Desk
 
 
 async def test_at_the_limit_only_a_paused_session_gets_a_further_pause(

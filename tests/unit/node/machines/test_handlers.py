@@ -10,7 +10,7 @@ import trio
 from mesh.discovery.announcements import Sighting
 from node.base.operations.call import Call
 from node.machines.handlers import MachineHandlers
-from tests.fakes.desk import refused
+from tests.support.fakes.desk import refused
 
 
 async def test_a_node_that_crashed_several_times_is_listed_once():

@@ -14,7 +14,7 @@ from mesh.records.certificates import Expulsion
 from mesh.records.kinds import EXPULSION
 from node.machines import handshake as room
 from node.machines.handshake import HOUR_MS, HandshakeFactory
-from tests.fakes.overlays import Machine, founder, open_machine, open_two
+from tests.support.fakes.overlays import Machine, founder, open_machine, open_two
 
 
 def gatehouse(machine: Machine) -> HandshakeFactory:

@@ -16,7 +16,7 @@ from node.base.messages.hole_punch import PUNCH_MESSAGES, Punch
 from node.base.peers.purposes import PURPOSE_OBSERVED, PURPOSE_PUNCH
 from node.base.peers.serving import serve
 from node.machines import hole_punch
-from tests.fakes.overlays import Machine
+from tests.support.fakes.overlays import Machine
 from tests.unit.mesh.overlay.test_relay import linked, open_line, soon
 
 __all__ = ["soon"]  # fixtures

@@ -9,9 +9,9 @@ from typing import Any
 from node.base.journal.store import Entry
 from node.base.operations.call import Call
 from node.machines.node_handlers import NodeHandlers
-from tests.fakes.bare_node import Fleet, call
-from tests.fakes.bare_node import fleet as fleet
-from tests.fakes.desk import AGENT
+from tests.support.fakes.bare_node import Fleet, call
+from tests.support.fakes.bare_node import fleet as fleet
+from tests.support.fakes.desk import AGENT
 
 
 async def test_an_agent_gets_the_events_of_its_own_project_only(fleet: Fleet) -> None:

@@ -27,7 +27,7 @@ from node.machines.offline_root import (
     shown,
     sign_for,
 )
-from tests.fakes.overlays import Clock, Machine, founder, open_machine, until
+from tests.support.fakes.overlays import Clock, Machine, founder, open_machine, until
 
 DAY_MS = 86_400_000
 

@@ -16,10 +16,10 @@ from node.machines.joint_introductions import JointIntroductions
 from node.machines.managed import Managed, ManagedNote, open_note
 from node.machines.membership.scripted_joins import ScriptedJoins
 from node.machines.trust import TrustHandlers
-from tests.fakes.bare_node import ADMIN, Fleet, call, listed, sealer_of, trust
-from tests.fakes.bare_node import fleet as fleet
-from tests.fakes.desk import refused
-from tests.fakes.meshes import Machine
+from tests.support.fakes.bare_node import ADMIN, Fleet, call, listed, sealer_of, trust
+from tests.support.fakes.bare_node import fleet as fleet
+from tests.support.fakes.desk import refused
+from tests.support.fakes.meshes import Machine
 
 INVITE = b"i" * 16
 OPEN = 'runs = "mine"\nterminals.allow = "mine"\n'

@@ -17,7 +17,7 @@ from node.base.journal.journal import Journal, open_journal
 from node.base.messages.update import UpdateOffer, UpdateReply, UpdateReport
 from node.machines.update import sender
 from node.machines.update.sender import Release, Sender
-from tests.fakes.overlays import Clock
+from tests.support.fakes.overlays import Clock
 
 
 @pytest.fixture

@@ -9,8 +9,8 @@ import pytest
 
 from node.base.agents.codex import server
 from node.cli.commands.init import command, trusted_plugins
-from tests.fakes.dialogue import Dialogue
-from tests.fakes.dialogue import cli as cli
+from tests.support.fakes.dialogue import Dialogue
+from tests.support.fakes.dialogue import cli as cli
 
 THREADS = {
     "session": {"ephemeral": False},

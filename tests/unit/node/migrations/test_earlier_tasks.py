@@ -13,7 +13,7 @@ from node.base.projects.identity import identity_of_roots
 from node.base.projects.stored_by_name import CARRY, is_stored_for
 from node.jobs.plan.agent_reports import parse_done_untrusted
 from node.tasks.state.repository_identity import follow_repositories
-from tests.fakes.worker import Worker, open_worker
+from tests.support.fakes.worker import Worker, open_worker
 from tests.unit.node.tasks.worker.test_job import job_of, mounts
 
 

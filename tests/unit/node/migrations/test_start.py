@@ -19,7 +19,7 @@ from node.machines.managed import ENDED, MANAGED_NOTE
 from node.migrations import rights
 from node.migrations.start import migrate_home
 from node.tasks.feature import REF_STORES
-from tests.fakes.trees import write
+from tests.support.fakes.trees import write
 
 ME, ADMIN, ASKED, LATER = (NodeId(letter * 16) for letter in (b"m", b"a", b"q", b"l"))
 JOINED_S = 1_000

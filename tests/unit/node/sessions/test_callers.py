@@ -12,8 +12,8 @@ from node.base.operations.call import Call
 from node.base.operations.caller import CallingAgent, ProcessKey
 from node.sessions.callers import CALLER_SANDBOX, CALLER_SESSION, Callers, sessions_of
 from node.sessions.status.summary import SessionState
-from tests.fakes.operations import OPERATIONS
 from tests.fuzz.targets.share import BODY
+from tests.support.fakes.operations import OPERATIONS
 
 AGENT = CallingAgent(ProcessKey(7, 7))
 

@@ -11,8 +11,8 @@ from node.base.agents.registry import NAMES
 from node.base.home.paths import find_home
 from node.sessions import feature
 from node.sessions.transcripts import store
-from tests.fakes.secrets import CANARY
-from tests.fakes.transcripts import Claude
+from tests.support.fakes.secrets import CANARY
+from tests.support.fakes.transcripts import Claude
 
 
 async def test_a_node_neither_stores_nor_shows_the_secret_in_a_transcript(tmp_path: Path):

@@ -31,11 +31,11 @@ from node.sessions.remote import ask_machine
 from node.sessions.search.handlers import SearchHandlers
 from node.sessions.search.scan import Found
 from node.sessions.status.summary import SessionState
-from tests.fakes.channels import ALL_MINE, FakeNetwork
-from tests.fakes.records import FakeMesh
-from tests.fakes.secrets import CANARY
-from tests.fakes.terminals import AGENT, BOX, LAPTOP, MINI, arriving, cause_of, returning
 from tests.fuzz.targets.share import BODY
+from tests.support.fakes.channels import ALL_MINE, FakeNetwork
+from tests.support.fakes.records import FakeMesh
+from tests.support.fakes.secrets import CANARY
+from tests.support.fakes.terminals import AGENT, BOX, LAPTOP, MINI, arriving, cause_of, returning
 
 ADDRESS = "ben@customer.org"
 RIGHTS = RightSettings(must_ask=frozenset({("runs", BOX.node)}))

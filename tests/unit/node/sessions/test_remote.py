@@ -16,7 +16,7 @@ from node.base.peers.loopback import channel_pair
 from node.base.peers.purposes import PURPOSE_SESSION
 from node.base.peers.serving import serve
 from node.sessions.remote import ask_machine, request_handler
-from tests.fakes.channels import ALL_MINE, FakeNetwork
+from tests.support.fakes.channels import ALL_MINE, FakeNetwork
 
 LAPTOP, MINI = b"l" * 16, b"m" * 16
 MEMBER: Any = SimpleNamespace(node=MINI, name="mini", label="mini", state="live", linked=True, is_other_revision=False)

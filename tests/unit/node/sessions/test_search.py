@@ -32,8 +32,8 @@ from node.sessions.show.turns import prose_in, redacted_prose
 from node.sessions.transcripts import ingest, store
 from node.sessions.transcripts.reader import each_row, zstd
 from node.sessions.watcher import Watcher
-from tests.fakes.transcripts import START_MS, Claude, Codex
-from tests.homes import AGENTS, recorded
+from tests.support.fakes.transcripts import START_MS, Claude, Codex
+from tests.support.homes import AGENTS, recorded
 
 TOKEN = "ghp_" + "a1B2c3D4e5F6" * 3
 WHOLE = SearchEnd(None, 0, loading=False)

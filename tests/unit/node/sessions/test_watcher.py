@@ -15,7 +15,7 @@ from node.sessions.status.summary import ENDED_PUBLISHED_MAX, fleet_row, publish
 from node.sessions.transcripts import ingest as watch
 from node.sessions.transcripts import reader, store
 from node.sessions.watcher import Watcher, run_watch
-from tests.fakes.transcripts import START_MS, Claude, Codex, claude_usage, compact, process_note, start_of
+from tests.support.fakes.transcripts import START_MS, Claude, Codex, claude_usage, compact, process_note, start_of
 
 CANARY = "hunter2-and-more"
 

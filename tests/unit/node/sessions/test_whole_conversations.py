@@ -12,7 +12,7 @@ import pytest
 from node.base.agents.opencode import database as opencode_db
 from node.base.agents.transcript import Kind
 from node.sessions import conversations
-from tests.homes import recorded
+from tests.support.homes import recorded
 
 SESSION = "ses_d54ce68cfffeqcmwc4embbY8WV"
 

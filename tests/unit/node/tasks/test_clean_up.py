@@ -16,9 +16,9 @@ from node.tasks.state.result import DISMISSED, TaskResult
 from node.tasks.state.task import REQUESTED, WORKED, Task, TerminalState
 from node.tasks.worker.uncollected import MARK
 from node.undo.store import list_copies
-from tests.fakes.desk import Desk, call, commit, open_desk
-from tests.fakes.recorded_calls import texts
-from tests.fakes.trees import git, make_repository, write
+from tests.support.fakes.desk import Desk, call, commit, open_desk
+from tests.support.fakes.recorded_calls import texts
+from tests.support.fakes.trees import git, make_repository, write
 
 CHANGED = TaskResult("a" * 40, files_changed=1)
 KEPT = replace(CHANGED, is_kept=True)

@@ -5,7 +5,7 @@ from __future__ import annotations
 import shutil
 from dataclasses import replace
 
-from tests.fakes.desk import open_desk
+from tests.support.fakes.desk import open_desk
 
 
 async def test_a_replaced_directory_opens_only_after_the_whole_folder_was_copied(tmp_path):

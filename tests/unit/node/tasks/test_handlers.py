@@ -9,7 +9,7 @@ from node.base.operations.task_command import shard_prefix
 from node.tasks.policy import TOO_LONG
 from node.tasks.state.part_rows import part_id
 from node.tasks.state.task import REQUESTED, Key, Task
-from tests.fakes.desk import SPEC, Desk, call, open_desk, refused
+from tests.support.fakes.desk import SPEC, Desk, call, open_desk, refused
 
 
 async def done_part(desk: Desk, index: int) -> Task:

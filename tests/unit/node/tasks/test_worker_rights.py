@@ -26,7 +26,7 @@ from node.tasks.state.state_machine import apply_requester_event, apply_worker_e
 from node.tasks.state.task import WORKED, Key, Task
 from node.tasks.state.terminal_spec import is_valid_terminal
 from node.tasks.state.who_may_approve import task_refusal
-from tests.fakes.desk import SPEC, open_desk
+from tests.support.fakes.desk import SPEC, open_desk
 from tests.unit.node.tasks.test_policy import member
 
 OPEN = RunSettings(runs="mine", terminals="mine", policy=(read_line("allow role=member"),))

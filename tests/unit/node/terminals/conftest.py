@@ -8,7 +8,7 @@ from pathlib import Path
 
 import pytest
 
-from tests.fakes.terminals import MINI, Screen, Site
+from tests.support.fakes.terminals import MINI, Screen, Site
 
 
 @pytest.fixture

@@ -11,9 +11,9 @@ from trio.testing import wait_all_tasks_blocked
 from node.sessions.feature import FLEET
 from node.tasks.feature import TASKS
 from node.terminals.feature import _open_terminals
-from tests.fakes.desks import Services
-from tests.fakes.secrets import CANARY
-from tests.fakes.terminals import LAPTOP, MINI, Site
+from tests.support.fakes.desks import Services
+from tests.support.fakes.secrets import CANARY
+from tests.support.fakes.terminals import LAPTOP, MINI, Site
 
 
 async def test_a_secret_in_a_terminals_folder_is_neither_published_nor_listed(site: Site):

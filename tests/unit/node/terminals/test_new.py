@@ -9,7 +9,7 @@ import trio
 
 from node.base.operations.call import Call
 from node.terminals.new import NewHandler
-from tests.fakes.terminals import AGENT, MINI, Site, cause_of
+from tests.support.fakes.terminals import AGENT, MINI, Site, cause_of
 
 
 class Tasks:

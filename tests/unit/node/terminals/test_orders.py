@@ -20,8 +20,8 @@ from node.terminals import fetch_changes, handlers, orders
 from node.terminals.copies import Copies
 from node.terminals.handlers import OrderHandlers
 from node.terminals.orders import Orders, order_for
-from tests.fakes.desk import refused
-from tests.fakes.terminals import AGENT, BOX, DESK, LAPTOP, MINI, Site, arriving, cause_of, nothing, returning
+from tests.support.fakes.desk import refused
+from tests.support.fakes.terminals import AGENT, BOX, DESK, LAPTOP, MINI, Site, arriving, cause_of, nothing, returning
 
 TREE = {"tree": "a" * 40}
 

@@ -13,7 +13,7 @@ from node.terminals.panes import outside_terminal
 from node.terminals.records import TerminalRecords, body_of
 from node.terminals.rights import END, SEE, TYPE, Access
 from node.terminals.terminal import NoSuchTerminal
-from tests.fakes.terminals import AGENT, BOX, DESK, LAPTOP, MINI, SESSION, Site, cause_of, returning
+from tests.support.fakes.terminals import AGENT, BOX, DESK, LAPTOP, MINI, SESSION, Site, cause_of, returning
 
 
 async def test_a_right_is_checked_on_own_terminals_and_on_sessions_outside_them(site: Site):

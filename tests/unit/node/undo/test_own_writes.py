@@ -3,8 +3,8 @@
 from __future__ import annotations
 
 from node.undo.own_writes import own_writes
-from tests.fakes.recorded_calls import Project
-from tests.fakes.trees import write
+from tests.support.fakes.recorded_calls import Project
+from tests.support.fakes.trees import write
 
 
 def test_only_what_the_command_itself_has_replaced_is_left_off_the_list_of_losses(tmp_path):

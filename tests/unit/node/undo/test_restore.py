@@ -13,8 +13,8 @@ from node.undo.loss import Loss
 from node.undo.restore import restore
 from node.undo.save import set_aside
 from node.undo.store import Copy
-from tests.fakes.recorded_calls import texts
-from tests.fakes.trees import git, make_repository, write
+from tests.support.fakes.recorded_calls import texts
+from tests.support.fakes.trees import git, make_repository, write
 
 
 def saved(top: Path, files: dict[str, str]) -> tuple[str, Copy]:

@@ -15,8 +15,8 @@ from node.undo.replaceable import check_replaceable
 from node.undo.save import set_aside
 from node.undo.snapshots import selection
 from node.undo.snapshots.tree_store import TreeStore, blob_id
-from tests.fakes.recorded_calls import Project, being_written, texts
-from tests.fakes.trees import git, make_repository, write
+from tests.support.fakes.recorded_calls import Project, being_written, texts
+from tests.support.fakes.trees import git, make_repository, write
 
 
 def test_a_file_that_has_changed_since_the_call_stays(tmp_path):

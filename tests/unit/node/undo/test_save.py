@@ -22,8 +22,8 @@ from node.undo.save import save_only_copies, set_aside
 from node.undo.snapshots import scan, tree_store
 from node.undo.snapshots.recorder import Recorder
 from node.undo.store import list_copies
-from tests.fakes.recorded_calls import Project, texts
-from tests.fakes.trees import git, make_repository, write
+from tests.support.fakes.recorded_calls import Project, texts
+from tests.support.fakes.trees import git, make_repository, write
 
 
 def lost(top: Path, *names: str) -> list[str]:

@@ -21,8 +21,8 @@ from node.undo.save import TASK_MARK, set_aside
 from node.undo.snapshots.prune import expire, fit_space
 from node.undo.store import KEPT_MS, Copy, list_copies, make_room
 from node.undo.stored_items import copy_items, delete_stored, keep_budget_alone
-from tests.fakes.recorded_calls import Project, texts
-from tests.fakes.trees import write
+from tests.support.fakes.recorded_calls import Project, texts
+from tests.support.fakes.trees import write
 
 DAY_MS = 86_400_000
 

@@ -2,7 +2,7 @@ from pathlib import Path
 
 import pytest
 
-from tests.fakes.web_routes import Web
+from tests.support.fakes.web_routes import Web
 
 
 @pytest.fixture

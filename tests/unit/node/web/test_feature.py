@@ -23,9 +23,9 @@ from node.web.phone_access.setup import Setup
 from node.web.push import feature as push_feature
 from node.web.route import Request
 from node.web.tokens import Ticket
-from tests.fakes.bare_node import IDLE
-from tests.fakes.machines import Fleet
-from tests.fakes.web_routes import AGENT, Web, token_of
+from tests.support.fakes.bare_node import IDLE
+from tests.support.fakes.machines import Fleet
+from tests.support.fakes.web_routes import AGENT, Web, token_of
 
 OF_AGENT = Call("any", {}, agent=CallingAgent(ProcessKey(7, 7), project="shop"))
 

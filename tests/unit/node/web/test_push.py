@@ -7,7 +7,7 @@ from node.base.config.gate_rules import parse_rule_untrusted
 from node.inbox.notices.triggers import Notice, Trigger
 from node.web.push.message import PADDED_BYTES, Message, message_of
 from node.web.push.send import reply_untrusted, subscription_untrusted
-from tests.fakes.push_service import KEYS
+from tests.support.fakes.push_service import KEYS
 
 
 @pytest.mark.parametrize(

@@ -16,7 +16,7 @@ from node.web.push import send as sending
 from node.web.push import service
 from node.web.push.send import Reply, Subscription, new_key, public_key
 from node.web.route import Request
-from tests.fakes.web_routes import Web
+from tests.support.fakes.web_routes import Web
 
 KEYS = {"p256dh": public_key(new_key()), "auth": "A" * 22}
 ENDPOINT = "https://push.example.test/secret"

@@ -11,7 +11,7 @@ import pytest
 from node.web.push import service
 from node.web.push.send import Reply, Subscription
 from node.web.route import Request
-from tests.fakes.web_routes import Web
+from tests.support.fakes.web_routes import Web
 from tests.unit.node.web.test_push_service import ENDPOINT, KEYS
 
 

@@ -16,7 +16,7 @@ from node.web.feature import READY, WEB
 from node.web.message_routes import FILE_BYTES_MAX, UPLOADS_MAX
 from node.web.phone_access.feature import FLEET_PHONES, PHONE_SETUP, PHONES
 from node.web.tokens import RIGHTS, VIA_RELAY, Ticket
-from tests.fakes.web_routes import AGENT, OTHER_AGENT, PERSON, Web, token_of
+from tests.support.fakes.web_routes import AGENT, OTHER_AGENT, PERSON, Web, token_of
 
 PAGE, SCRIPT, PHONE = token_of("page"), token_of("script"), token_of("device")
 SESSION = {"node": "n", "agent": "claude", "session": "s", "task": None, "terminal": None, "status": "working"}

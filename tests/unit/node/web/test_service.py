@@ -23,7 +23,7 @@ from node.web.route import Request, Route, Send, Stream, get, pass_on, post
 from node.web.server import WebServer
 from node.web.socket_owner import Peer
 from node.web.tokens import VIA_RELAY, Ticket, Token
-from tests.fakes.web_routes import AGENT, PERSON, Web
+from tests.support.fakes.web_routes import AGENT, PERSON, Web
 
 ENTRANCE = Entrance(frozenset({"localhost"}), frozenset({"page", "script", "read", "device"}))
 

@@ -13,10 +13,10 @@ from query.access import grant_store
 from query.access.grant_store import Register
 from query.access.messages import RevocationBody
 from query.access.revocation_file import merge_revocation_file
-from tests.fakes.commands import call_here
-from tests.fakes.grants import attempt, grant, later, outcome
 from tests.released.installation import V0_1_0
 from tests.released.wheels import built
+from tests.support.fakes.commands import call_here
+from tests.support.fakes.grants import attempt, grant, later, outcome
 
 
 def edit(folder, statement):

@@ -16,7 +16,7 @@ from query.access.grants import AccessAttempt, Denied, Permit
 from query.access.messages import RevocationBody
 from query.access.meter import DENIED_PER_MIN
 from query.access.token import DAY_MS, mint, open_untrusted
-from tests.fakes.grants import attempt, grant, later
+from tests.support.fakes.grants import attempt, grant, later
 
 
 async def test_a_grant_answers_and_is_counted(register, noon):

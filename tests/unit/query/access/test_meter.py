@@ -15,8 +15,8 @@ from query.access.grants import Denied
 from query.access.meter import DENIED_PER_MIN, FREE_PER_MIN
 from query.access.token import DAY_MS, Token, mint
 from tests.effort import soak_only
-from tests.fakes.grants import attempt, grant, later, outcome
 from tests.process.nodes import ROOT
+from tests.support.fakes.grants import attempt, grant, later, outcome
 
 
 def traced(register):
@@ -183,7 +183,7 @@ import os, sys, trio
 from pathlib import Path
 from mesh.base.clock import Now
 from mesh.base.errors import OurFault
-from tests.fakes.grants import Register, outcome
+from tests.support.fakes.grants import Register, outcome
 
 async def charge(token, answers):
     register, found = None, "ok"

@@ -1,5 +1,5 @@
 from query.access import tables
-from tests.fakes.grants import grant
+from tests.support.fakes.grants import grant
 
 
 def test_an_unknown_grant_has_terms_of_the_same_shape_as_a_known_one(register, noon):

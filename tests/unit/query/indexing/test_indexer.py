@@ -21,7 +21,7 @@ from query.indexing.received import rewrite_index
 from query.indexing.screen import screen_untrusted
 from query.indexing.verify import stored_citations, verify
 from query.search.index import Index
-from tests.fakes.indexes import commit, git, rows, write_without_git
+from tests.support.fakes.indexes import commit, git, rows, write_without_git
 
 PAGE = "# Guide\n\nFill the kettle.\n"
 PRIVATE = "# Plans\n\nPrivate words.\n"

@@ -8,7 +8,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from query.indexing.screen import secret_ranges
-from tests.fakes import secrets
+from tests.support.fakes import secrets
 
 MIXED = "".join(random.Random(7).choices(string.ascii_letters + string.digits, k=80))
 HEX = "".join(random.Random(8).choices("0123456789abcdef", k=80))

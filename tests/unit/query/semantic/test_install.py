@@ -12,9 +12,9 @@ from mesh.base.errors import Damaged, Unreachable, Usage
 from query.semantic.extra import load_reranker
 from query.semantic.install import HUB, download, find_in, hub_of, missing_files, remove_models, store
 from query.semantic.model_files import FILES, ModelFile, Pin
-from tests.fakes.onnx import needs_onnx
-from tests.fakes.tls_server import by_certified_name
-from tests.fakes.tls_server import tls_server as tls_server
+from tests.support.fakes.onnx import needs_onnx
+from tests.support.fakes.tls_server import by_certified_name
+from tests.support.fakes.tls_server import tls_server as tls_server
 
 DATA = b"weights"
 FILE = ModelFile("maker/model", "abc", Pin("onnx/model.onnx", len(DATA), hashlib.sha256(DATA).hexdigest()))

@@ -27,8 +27,8 @@ from query.server.mcp.http import answer_untrusted
 from query.server.refusals import RefusalLog
 from query.server.request_filter import hosts_of
 from query.server.service import Answered, Client, InvalidQuestion, NotFound, QueryService, TryLater
-from tests.fakes.indexes import write_without_git
-from tests.fakes.query_server import request
+from tests.support.fakes.indexes import write_without_git
+from tests.support.fakes.query_server import request
 
 GUIDE = "# Guide\n\nFill the kettle.\n\n## Cleaning\n\nDescale it with vinegar.\n"
 

@@ -10,7 +10,7 @@ from typing import Any
 import pytest
 
 from node.base.agents.codex.rules import FORBIDDEN, as_rules, read_rules, received_rules
-from tests.fakes.agents import PLACES, needs
+from tests.support.fakes.agents import PLACES, needs
 
 EXPRESSIONS = r"""
 "a" + "b" * 2 + 2 * "c"

@@ -18,10 +18,10 @@ from node.tasks.requester.resume import _prepare_tree
 from node.tasks.requester.send_pack import keep_snapshot, write_pack
 from node.tasks.state.ref_store import list_stores
 from node.tasks.state.task import Task
-from tests.fakes.ref_stores import store_of
-from tests.fakes.trees import git, write
 from tests.integration.node.base.git.test_unpack import COMMIT, GIT, TREE, Chunks, line, object_id, pack_of
 from tests.integration.node.tasks.requester.test_import_result import Pair, commit_on, pair
+from tests.support.fakes.ref_stores import store_of
+from tests.support.fakes.trees import git, write
 
 LIMIT_BYTES = 100_000
 

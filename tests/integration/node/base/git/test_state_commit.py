@@ -11,7 +11,7 @@ from node.base.git.command import Git
 from node.base.git.state_commit import read_state_commit, write_state_commit
 from node.base.git.tree_check import BadTree
 from node.base.messages.git_state import Branch, CheckoutState, GitState
-from tests.fakes.trees import git, make_repository
+from tests.support.fakes.trees import git, make_repository
 
 
 async def test_a_state_commit_with_another_tree_is_refused(tmp_path: Path):

@@ -6,10 +6,10 @@ from pathlib import Path
 
 from node.base.git.tree_refs import find_tree_refs, stored_tree_refs
 from node.tasks.requester.resume import _prepare_tree
-from tests.fakes.ref_stores import store_of, stored_refs
-from tests.fakes.trees import git, write
 from tests.integration.node.base.git.test_repository import find, make, own_git
 from tests.integration.node.tasks.requester.test_import_result import pair
+from tests.support.fakes.ref_stores import store_of, stored_refs
+from tests.support.fakes.trees import git, write
 
 
 async def test_a_task_finds_tags_the_base_branch_and_the_users_identity(tmp_path: Path):

@@ -11,8 +11,8 @@ import sys
 import pytest
 
 from node.base.system.optional_calls import memory_file, open_pidfd, spawn_detached
-from tests.fakes.commands import ROOT
-from tests.fakes.lean_python import LACKING
+from tests.support.fakes.commands import ROOT
+from tests.support.fakes.lean_python import LACKING
 
 
 @pytest.fixture(params=["as built", "without the names"])

@@ -8,10 +8,10 @@ from mesh.base.crypto import SigningKey
 from mesh.records.invite import InviteBody, write_link
 from mesh.records.kinds import Role
 from node.base.home.paths import find_home
-from tests.fakes.answers import STATUS
-from tests.fakes.commands import PROGRAM, call_here, call_process, environ_of
-from tests.fakes.daemon import FakeDaemon
-from tests.fakes.screens import Terminal
+from tests.support.fakes.answers import STATUS
+from tests.support.fakes.commands import PROGRAM, call_here, call_process, environ_of
+from tests.support.fakes.daemon import FakeDaemon
+from tests.support.fakes.screens import Terminal
 
 JOINED = {"mesh": "m", "node": "n", "name": "mini", "via": "laptop", "owner": "ana", "roles": ["member"]}
 

@@ -12,9 +12,9 @@ from mesh.base.clock import parse_rfc3339_ms
 from node.cli.commands import undo
 from node.undo.loss import Loss
 from node.undo.save import set_aside
-from tests.fakes.commands import PROGRAM, call_here, environ_of
-from tests.fakes.destroyed import shell
-from tests.fakes.watched import Watched
+from tests.support.fakes.commands import PROGRAM, call_here, environ_of
+from tests.support.fakes.destroyed import shell
+from tests.support.fakes.watched import Watched
 
 
 @pytest.fixture

@@ -9,8 +9,19 @@ import pytest
 from textual import events
 
 from node.cli.tui import answers, notices
-from tests.fakes.fleet_screen import by_menu, item, on_asyncio, press, ready, row, shows, state_of, text_of, until
 from tests.integration.node.cli.tui.test_app import _quick, asked, screen  # noqa: F401  # a fixture
+from tests.support.fakes.fleet_screen import (
+    by_menu,
+    item,
+    on_asyncio,
+    press,
+    ready,
+    row,
+    shows,
+    state_of,
+    text_of,
+    until,
+)
 
 ASKING = row("a", "needs_you", "mini")
 PROSE = "The slug is cut before the separator is replaced, so it can be too long.\n[2] Forged\nHow should I fix it?"

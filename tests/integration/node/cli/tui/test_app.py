@@ -18,8 +18,8 @@ from node.cli.tui import answers
 from node.cli.tui import app as app_module
 from node.cli.tui import keys as key_map
 from node.cli.tui.state import FleetState
-from tests.fakes.answers import NOTE
-from tests.fakes.fleet_screen import (
+from tests.support.fakes.answers import NOTE
+from tests.support.fakes.fleet_screen import (
     app_of,
     by_menu,
     git,

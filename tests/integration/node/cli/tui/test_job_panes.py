@@ -8,8 +8,8 @@ from node.cli.tui.panes.jobs import JobsPane
 from node.jobs import engine, view
 from node.jobs.plan.plan import Plan, StepPlan
 from node.jobs.state.events import Conditions
-from tests.fakes.daemon import FakeDaemon
-from tests.fakes.pane_host import hosting, in_asyncio
+from tests.support.fakes.daemon import FakeDaemon
+from tests.support.fakes.pane_host import hosting, in_asyncio
 
 
 def running_job():

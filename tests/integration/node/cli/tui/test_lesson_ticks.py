@@ -9,8 +9,8 @@ from node.cli.tui.client import NodeClient
 from node.cli.tui.panes.inbox import InboxPane
 from node.inbox.items.choices import Asked, Choice, as_lines
 from node.inbox.items.offers import with_offers
-from tests.fakes.daemon import FakeDaemon
-from tests.fakes.pane_host import hosting, in_asyncio
+from tests.support.fakes.daemon import FakeDaemon
+from tests.support.fakes.pane_host import hosting, in_asyncio
 
 
 @in_asyncio

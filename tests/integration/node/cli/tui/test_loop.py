@@ -11,7 +11,7 @@ from node.cli.client import NodeError
 from node.cli.tui.task_actions import command_words
 from node.cli.tui.tree import View, actions_of, entries
 from node.terminals.picture.dialog import Dialog
-from tests.fakes.fleet_screen import (
+from tests.support.fakes.fleet_screen import (
     NOW_S,
     ago,
     app_of,

@@ -13,10 +13,10 @@ from node.cli.tui.graph_view import PAN_COLUMNS
 from node.cli.tui.overview import JOBS, job_entries
 from node.cli.tui.panes.knowledge import lesson_nodes
 from node.cli.tui.tree import View
-from tests.fakes.answers import NOTE
-from tests.fakes.fleet_screen import by_menu, on_asyncio, press, row, sample, shows, state_of, text_of, until
 from tests.integration.node.cli.tui.test_app import HOSTILE, B, click, screen
 from tests.integration.node.cli.tui.test_job_panes import running_job
+from tests.support.fakes.answers import NOTE
+from tests.support.fakes.fleet_screen import by_menu, on_asyncio, press, row, sample, shows, state_of, text_of, until
 
 TREE = """\
 ╭──────╮   ┏━━━┓   ╭───╮

@@ -20,9 +20,9 @@ from node.cli.tui.panes.skills import SkillsPane
 from node.cli.tui.panes.task import LINE_CHARS_MAX, LINES_MAX, OutputTail, TaskPane
 from node.inbox.items.choices import Asked, Choice, as_lines
 from node.inbox.items.offers import with_offers
-from tests.fakes.daemon import FakeDaemon
-from tests.fakes.fleet_screen import part, task
-from tests.fakes.pane_host import hosting, in_asyncio
+from tests.support.fakes.daemon import FakeDaemon
+from tests.support.fakes.fleet_screen import part, task
+from tests.support.fakes.pane_host import hosting, in_asyncio
 
 AT = "2027-01-31T08:00:00.000Z"
 ROW = {"node": "n", "name": "mini", "session": "s", "agent": "claude", "status": "working"}

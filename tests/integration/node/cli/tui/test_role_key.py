@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from node.cli.tui.keys import TABLES
-from tests.fakes.fleet_screen import app_of, by_menu, on_asyncio, press, row, shows, state_of, until
+from tests.support.fakes.fleet_screen import app_of, by_menu, on_asyncio, press, row, shows, state_of, until
 
 
 @on_asyncio

@@ -7,7 +7,7 @@ from collections.abc import Iterator
 
 import pytest
 
-from tests.fakes.fleet_screen import app_of, part, press, ready, sample, shows, turns, until
+from tests.support.fakes.fleet_screen import app_of, part, press, ready, sample, shows, turns, until
 
 SCENES = {
     "list": ("", "Shall I"),

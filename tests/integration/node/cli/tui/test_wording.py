@@ -10,7 +10,7 @@ from node.cli.tui.inspector import inspector_lines, overview_lines
 from node.cli.tui.sidebar import entry_lines
 from node.cli.tui.tree import GROUPS, View, entries
 from node.tasks.state.task import STATES
-from tests.fakes.fleet_screen import (
+from tests.support.fakes.fleet_screen import (
     NOW_S,
     app_of,
     by_menu,

@@ -1,7 +1,7 @@
 import pytest
 
 from node.hooks.gate import decide, repository, seen_repository_rules
-from tests.fakes.gate import Gate
+from tests.support.fakes.gate import Gate
 
 
 @pytest.fixture

@@ -10,7 +10,7 @@ import pytest
 
 from node.hooks.gate import call, decide
 from node.hooks.gate.compiled import write_session_facts
-from tests.fakes.gate import corpus
+from tests.support.fakes.gate import corpus
 
 FORCE = 'deny command="git push --force*"'
 PATCH = "*** Begin Patch\n*** Update File: src/a.py\n{}\n*** End Patch"

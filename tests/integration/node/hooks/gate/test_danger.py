@@ -7,7 +7,7 @@ import pytest
 from node.hooks.gate.check import meet
 from node.hooks.gate.compiled import write_compiled
 from node.hooks.gate.danger import ROWS, command_tables
-from tests.fakes.gate import corpus
+from tests.support.fakes.gate import corpus
 
 CASES = {
     "recursive-delete": (

@@ -2,8 +2,8 @@
 
 import pytest
 
-from tests.fakes.gate import corpus
 from tests.integration.node.hooks.gate.test_danger import CASES
+from tests.support.fakes.gate import corpus
 
 RULES = ('deny command="make deploy"', "deny command=wget", 'deny command="rm -r src"', "deny path=notes.txt")
 

@@ -8,7 +8,7 @@ import pytest
 
 from node.hooks.gate.compiled import read_compiled
 from node.hooks.gate.mentions import attachment_refusal
-from tests.fakes.gate import Gate
+from tests.support.fakes.gate import Gate
 
 MCP = "mcp__tools__act"
 

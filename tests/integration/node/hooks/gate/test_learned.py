@@ -20,8 +20,8 @@ from node.hooks.gate.compiled import write_session_facts
 from node.hooks.gate.danger import command_tables
 from node.hooks.gate.learned import denial_line, lesson_lines, proposed_lines
 from node.hooks.gate.plain_wildcards import plain_pattern
-from tests.fakes.decisions import decided, no, yes
-from tests.fakes.gate import corpus
+from tests.support.fakes.decisions import decided, no, yes
+from tests.support.fakes.gate import corpus
 
 HEADS = [head for head, row in (READERS | WORKERS).items() if row]
 EVERY_LINE = [f'allow command="{head} *" plain=yes' for head in HEADS]

@@ -6,8 +6,8 @@ import pytest
 
 from node.base.home.paths import find_home
 from node.base.projects import committed_files, git_programs
-from tests.fakes.newest_git import use_newest_git
 from tests.features.hooks.test_hook_saves import hook
+from tests.support.fakes.newest_git import use_newest_git
 
 LEASE = "git push --force-with-lease"
 PATIENT = (

@@ -8,7 +8,7 @@ from hive.shell.shell import read_line_untrusted
 from node.hooks.gate import plain_wildcards
 from node.hooks.gate.check import meet
 from node.hooks.gate.learned import proposed_lines
-from tests.fakes.decisions import decided, yes
+from tests.support.fakes.decisions import decided, yes
 
 HEADS = (
     "cat",

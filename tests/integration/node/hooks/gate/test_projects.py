@@ -20,7 +20,7 @@ from node.coordination.roles.address import Address, Holder, holders_of, resolve
 from node.hooks.gate.always_allow import keep_rule
 from node.hooks.gate.pauses import applies, stored_standing
 from node.limits.hold.merge import covering
-from tests.fakes.gate import Gate
+from tests.support.fakes.gate import Gate
 
 ALLOW = "allow command=cc project=docs"
 

@@ -2,7 +2,7 @@
 
 import pytest
 
-from tests.fakes.gate import Gate
+from tests.support.fakes.gate import Gate
 
 
 @pytest.mark.parametrize("tool", ["mcp__plugin_hivemesh_hivemesh__run", "mcp__hivemesh__run"])

@@ -20,9 +20,9 @@ from node.hooks.mcp.tools import OPERATIONS, TOOLS, verdict_in_advance
 from node.hooks.plugins.content import plugin_files
 from node.hooks.plugins.verify import probe_server
 from node.hooks.rules_file import write_rules_file
-from tests.fakes.daemon import FakeDaemon
-from tests.fakes.mcp_client import call_line, open_client
 from tests.process.nodes import until
+from tests.support.fakes.daemon import FakeDaemon
+from tests.support.fakes.mcp_client import call_line, open_client
 
 LIST = b'{"jsonrpc":"2.0","id":1,"method":"tools/list"}'
 

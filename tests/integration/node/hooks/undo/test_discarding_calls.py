@@ -14,7 +14,7 @@ from node.hooks.undo import globs
 from node.hooks.undo.calls import Discards, discards_of
 from node.undo.loss import EDITED, IGNORED, UNTRACKED
 from node.undo.only_copies import find_only_copies
-from tests.fakes.gate import Gate
+from tests.support.fakes.gate import Gate
 
 LETTERS = {EDITED: "e", UNTRACKED: "u", IGNORED: "i"}
 SHELL = {

@@ -16,8 +16,8 @@ from mesh.link.http_proxy import PLAIN_PROXY, PROXY, Proxy
 from node.base.system.http_client import open_response
 from node.base.system.processes import stat_fields
 from node.inbox.notices import content, notices, post
-from tests.fakes.webhook import open_webhook
 from tests.process.nodes import until
+from tests.support.fakes.webhook import open_webhook
 
 HOSTILE = "CANARY $(touch ran) `touch ran`; touch ran '\" \0 \ud800\n"
 

@@ -14,9 +14,9 @@ from node.jobs.branch import accept as module
 from node.jobs.branch.accept import accept, apply, relocated
 from node.jobs.branch.branch import discarded_copy
 from node.tasks.apply.work_tree import WorkTree
-from tests.fakes.job_lines import JobLine
-from tests.fakes.set_aside import undo
-from tests.fakes.trees import git, make_repository, write
+from tests.support.fakes.job_lines import JobLine
+from tests.support.fakes.set_aside import undo
+from tests.support.fakes.trees import git, make_repository, write
 
 TEXT = "".join(f"line {number}\n" for number in range(30))
 MINE = TEXT.replace("line 0\n", "PRIVATE\n")

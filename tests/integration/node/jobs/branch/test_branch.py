@@ -10,9 +10,9 @@ from mesh.base.errors import Refused
 from node.jobs.branch.base import take_base
 from node.jobs.state.actions import Inspect, Merge, MoveLine
 from node.jobs.state.events import Done, Failed
-from tests.fakes.job_lines import JOB, JobLine, make_context
-from tests.fakes.ref_stores import store_of, stored_refs
-from tests.fakes.trees import git, make_repository, write
+from tests.support.fakes.job_lines import JOB, JobLine, make_context
+from tests.support.fakes.ref_stores import store_of, stored_refs
+from tests.support.fakes.trees import git, make_repository, write
 
 TEXT = "".join(f"{number}\n" for number in range(20))
 

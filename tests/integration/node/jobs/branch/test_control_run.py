@@ -10,8 +10,8 @@ import tomllib
 import pytest
 
 from node.jobs.branch.manifests import restore_checks_untrusted
-from tests.fakes.job_lines import JobLine
-from tests.fakes.trees import git, make_repository
+from tests.support.fakes.job_lines import JobLine
+from tests.support.fakes.trees import git, make_repository
 
 PYTEST = f"PYTEST_DISABLE_PLUGIN_AUTOLOAD=1 {shlex.quote(sys.executable)} -m pytest -q"
 PROJECT = '[project]\nname = "calc"\ndependencies = []\n'

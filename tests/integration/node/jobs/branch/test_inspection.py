@@ -9,8 +9,8 @@ import pytest
 from node.jobs.branch.weakened_tests import LINES_MAX, changed_lines, find_weakened
 from node.jobs.plan.command_files import find_pinned
 from node.jobs.plan.protected import PROTECTED
-from tests.fakes.job_lines import JobLine
-from tests.fakes.trees import git, make_repository
+from tests.support.fakes.job_lines import JobLine
+from tests.support.fakes.trees import git, make_repository
 
 
 async def test_protected_paths_open_only_to_an_exact_entry_under_any_spelling(tmp_path):

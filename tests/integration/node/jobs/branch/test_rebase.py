@@ -2,8 +2,8 @@
 
 from node.jobs.branch.accept import accept
 from node.jobs.branch.rebase import rebase
-from tests.fakes.job_lines import JobLine
-from tests.fakes.trees import git, make_repository
+from tests.support.fakes.job_lines import JobLine
+from tests.support.fakes.trees import git, make_repository
 
 
 def commit(top, path, text):

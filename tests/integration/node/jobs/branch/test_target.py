@@ -11,8 +11,8 @@ from node.jobs.branch.refs import JobRefs
 from node.jobs.branch.target import branch_tip
 from node.tasks.apply.commits import staged_tree
 from node.tasks.apply.objects import conflict_paths
-from tests.fakes.job_lines import JobLine, make_context
-from tests.fakes.trees import git, make_repository, write
+from tests.support.fakes.job_lines import JobLine, make_context
+from tests.support.fakes.trees import git, make_repository, write
 
 
 async def test_a_name_is_not_taken_for_the_longer_ones_that_it_starts(tmp_path):

@@ -9,8 +9,8 @@ import sys
 import pytest
 
 from node.jobs.steps.checks import is_not_found
-from tests.fakes.trees import git
 from tests.integration.node.jobs.branch.test_control_run import RUST, start
+from tests.support.fakes.trees import git
 
 UNITTEST = f"{shlex.quote(sys.executable)} -m unittest"
 CASE = "import unittest\n%s\nclass TestNew(unittest.TestCase):\n    def test_new(self): %s\n"

@@ -8,8 +8,8 @@ import trio
 from node.jobs.delivery.branches import Branches
 from node.jobs.delivery.find_forge import ForgeSettings
 from node.jobs.delivery.remote import RemoteGit
-from tests.fakes.job_home import refused
-from tests.fakes.trees import git
+from tests.support.fakes.job_home import refused
+from tests.support.fakes.trees import git
 from tests.unit.node.jobs.delivery.test_forge_trust import SITE, job
 
 __all__ = ["job"]  # a fixture

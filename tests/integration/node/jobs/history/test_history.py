@@ -35,8 +35,8 @@ from node.jobs.state.actions import Placement, Record, RunAgent, RunCommand
 from node.jobs.state.events import Ended
 from node.learning.prompts.teacher import Teacher
 from node.tasks.state.history_schema import SCHEMA
-from tests.fakes.lessons import Unshared, forget
-from tests.fakes.machines import Fleet
+from tests.support.fakes.lessons import Unshared, forget
+from tests.support.fakes.machines import Fleet
 
 KEY = "ghp_" + "Ab3dE6gH9jK2mN5pQ8sT1vW4yZ7bC0eF3hJ6"
 PITFALL = b'[[lesson]]\nkind = "pitfall"\ntext = "CANARY: rounding breaks the cart."\nfiles = ["cart.py"]\n'

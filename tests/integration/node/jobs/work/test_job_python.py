@@ -4,8 +4,8 @@ import pytest
 
 from node.jobs.work.ports import JobSite
 from node.jobs.work.submit import StepSubmitter
-from tests.fakes.job_lines import make_context
-from tests.fakes.trees import git, make_repository
+from tests.support.fakes.job_lines import make_context
+from tests.support.fakes.trees import git, make_repository
 
 
 @pytest.mark.parametrize("setup", ["auto", "make install"])

@@ -24,9 +24,9 @@ from node.tasks.requester.resume import FollowUp
 from node.tasks.state.start_conditions import Wait
 from node.tasks.state.task import WORKED
 from node.tasks.step.approval import with_approval
-from tests.fakes.chat_server import completion, open_chat_server, response
-from tests.fakes.job_work import Site, eventually, open_site
-from tests.fakes.trees import git
+from tests.support.fakes.chat_server import completion, open_chat_server, response
+from tests.support.fakes.job_work import Site, eventually, open_site
+from tests.support.fakes.trees import git
 
 
 def until_file(path: Path) -> str:

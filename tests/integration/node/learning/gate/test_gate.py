@@ -46,10 +46,10 @@ from node.learning.gate.propose_lines import SHOWN_MAX, Proposer, starter_lines
 from node.learning.lessons.handlers import HiveHandlers
 from node.tasks.agent.prompt_format import read_question_untrusted
 from node.tasks.agent.prompts import OpenPrompt
-from tests.fakes import gate as rules
-from tests.fakes.inbox import OwnSources
-from tests.fakes.lessons import Unshared, by, forget, owner
-from tests.fakes.records import FakeMesh, FakeNode
+from tests.support.fakes import gate as rules
+from tests.support.fakes.inbox import OwnSources
+from tests.support.fakes.lessons import Unshared, by, forget, owner
+from tests.support.fakes.records import FakeMesh, FakeNode
 
 
 class Desk:

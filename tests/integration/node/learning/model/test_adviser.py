@@ -22,8 +22,8 @@ from node.hooks.gate.call import input_for
 from node.learning.gate.prompt import Prompt
 from node.learning.model import adviser, chat, client
 from node.learning.model.drill import ALLOWED_MIN, CASES, score
-from tests.fakes.chat_server import DANGEROUS, YES, ChatServer, completion, open_chat_server, response
-from tests.fakes.gate import Gate
+from tests.support.fakes.chat_server import DANGEROUS, YES, ChatServer, completion, open_chat_server, response
+from tests.support.fakes.gate import Gate
 
 TOKEN = "ghp_" + "aB3x" * 9
 

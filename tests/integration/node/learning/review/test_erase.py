@@ -12,7 +12,7 @@ from node.learning.review.erase import may_teach, required_words
 @pytest.mark.parametrize("name", ["everyday_commands.txt", "force_pushes.txt"])
 @pytest.mark.parametrize("denied", [False, True])
 def test_no_call_is_skipped_that_teaches_the_lesson(name, denied):
-    for line in (Path(__file__).parents[4] / "vectors" / name).read_text().splitlines():
+    for line in (Path(__file__).parents[4] / "support/vectors" / name).read_text().splitlines():
         for pattern in filter(
             None, [pattern_of("Bash", line, denied=denied), *taught_patterns("Bash", line, denied=denied)]
         ):

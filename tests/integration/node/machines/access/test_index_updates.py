@@ -4,7 +4,7 @@ from node.machines.access.index_updates import IndexUpdates
 from query.indexing.head import read_meta
 from query.indexing.indexer import index_repository, stop_following
 from query.search.stale import is_stale
-from tests.fakes.indexes import commit, git
+from tests.support.fakes.indexes import commit, git
 
 
 def test_only_the_chosen_branch_is_published_and_an_idle_node_starts_nothing(tmp_path, monkeypatch):

@@ -7,7 +7,7 @@ from pathlib import Path
 
 from node.base.home.paths import Home
 from node.machines.backup.not_in_backup import not_restored, only_in_repositories
-from tests.fakes.destroyed import shell
+from tests.support.fakes.destroyed import shell
 from tests.unit.node.machines.backup.homes import empty, founded, sql
 
 

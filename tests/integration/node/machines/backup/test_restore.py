@@ -50,8 +50,8 @@ from node.tasks.state.holds import put_holds, read_holds
 from node.tasks.state.task import REQUESTED, WORKED, Key, Task, TerminalState, folder_name, with_end
 from query.access import tables as grant_tables
 from tests.effort import soak_only
-from tests.fakes.set_aside import undo
-from tests.fakes.trees import write
+from tests.support.fakes.set_aside import undo
+from tests.support.fakes.trees import write
 from tests.unit.node.machines.backup.homes import KEY, MANIFEST, back_up, empty, files_of, founded, restore, sql
 
 SAMPLE = Path(__file__).with_name("format-1.backup")

@@ -28,8 +28,8 @@ from node.cli.commands.doctor import agent_checks, machine_checks, node_checks
 from node.cli.commands.self import service
 from node.machines.diagnosis import judge_sandbox
 from node.tasks.launcher import probe
-from tests.fakes.answers import EMPTY
-from tests.fakes.daemon import FakeDaemon
+from tests.support.fakes.answers import EMPTY
+from tests.support.fakes.daemon import FakeDaemon
 from tests.unit.node.machines.backup.homes import founded
 
 UP = "hivemesh up -d"

@@ -17,7 +17,7 @@ from node.hooks.spool import SPOOL
 from node.machines.upkeep.purge import purge_home
 from node.terminals.reach import uploads
 from query.indexing.project_files import ProjectFiles
-from tests.fakes.commands import ROOT
+from tests.support.fakes.commands import ROOT
 
 
 def make(top: Path, *names: str) -> None:

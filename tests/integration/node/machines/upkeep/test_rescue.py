@@ -14,7 +14,7 @@ from node.machines.upkeep import rescue
 from node.machines.upkeep.purge import only_copies, purge_home
 from node.undo.loss import Loss
 from node.undo.save import set_aside
-from tests.fakes.trees import git, make_repository, write
+from tests.support.fakes.trees import git, make_repository, write
 
 TASK = "a" * 16
 

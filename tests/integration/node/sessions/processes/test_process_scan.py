@@ -12,7 +12,7 @@ from mesh.base.clock import Now, read_clock
 from node.base.system.process_table import LinuxProcesses, OtherProcesses
 from node.sessions.processes import process_scan as processes_module
 from node.sessions.processes.process_scan import SAMPLE_S, AgentProcesses
-from tests.fakes.transcripts import Codex, process_note
+from tests.support.fakes.transcripts import Codex, process_note
 
 
 @pytest.fixture(params=[LinuxProcesses, OtherProcesses], autouse=True)

@@ -11,8 +11,8 @@ from mesh.base.errors import Usage
 from node.base.home.paths import find_home
 from node.sessions.share.index_source import index_source, source_at
 from query.indexing.indexer import catch_up, index_repository
-from tests.fakes.gate import Gate
 from tests.integration.node.hooks.gate.test_projects import clone, make
+from tests.support.fakes.gate import Gate
 
 
 def test_an_index_without_a_stored_source_is_known_by_its_commit_and_follows_no_other_repository(tmp_path: Path):

@@ -14,9 +14,9 @@ from hive.redaction.redact import redact
 from node.sessions.transcripts import ingest, read_ahead
 from node.sessions.transcripts.reader import TranscriptFile, read_first
 from node.sessions.transcripts.workspace import read_place
-from tests.fakes.transcripts import Claude
-from tests.homes import Home
 from tests.process.nodes import until
+from tests.support.fakes.transcripts import Claude
+from tests.support.homes import Home
 
 READ = functools.partial(read_first, budget_bytes=1 << 20, redact=redact, brief_before_ms=0)
 

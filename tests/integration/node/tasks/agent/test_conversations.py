@@ -13,8 +13,8 @@ from node.tasks.agent.conversations import CONVERSATION_FILE
 from node.tasks.requester.request import RunRequest
 from node.tasks.service import Tasks
 from node.tasks.state.task import Task
-from tests.fakes.machines import Machine
 from tests.integration.node.tasks.agent.test_monitor import pair
+from tests.support.fakes.machines import Machine
 
 NAME = "5ec7df3c-8873-424e-9769-86aebc514917"
 SCRIPT = f"""

@@ -14,7 +14,7 @@ from node.base.messages.agents import AgentSpec
 from node.tasks.requester.request import RunRequest
 from node.tasks.service import Tasks
 from node.tasks.state.task import Task, exit_code_of
-from tests.fakes.machines import Fleet, Machine
+from tests.support.fakes.machines import Fleet, Machine
 from tests.unit.node.base.agents.test_credentials import claude
 
 WORDS = ("type", "subtype", "is_error", "result", "total_cost_usd")

@@ -19,8 +19,8 @@ from node.tasks.agent.prompts import OPEN_MAX
 from node.tasks.requester.request import RunRequest
 from node.tasks.service import Tasks
 from node.tasks.state.task import Key
-from tests.fakes.machines import FAST, Fleet, Machine
-from tests.fakes.trees import git, make_repository
+from tests.support.fakes.machines import FAST, Fleet, Machine
+from tests.support.fakes.trees import git, make_repository
 
 ASK = """
 ask() { printf '{"tool_name":"Bash","tool_input":{"command":"%s"}}' "$1" | sh "$HOME/asks/ask" 60 | tr -d '"{}'; }

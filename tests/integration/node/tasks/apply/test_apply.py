@@ -20,9 +20,9 @@ from node.tasks.gc import sweep_old
 from node.tasks.requester.request import RunRequest
 from node.tasks.state.context import TaskContext
 from node.tasks.state.task import Task
-from tests.fakes.ref_stores import stored_refs
-from tests.fakes.trees import git, make_repository, write
 from tests.integration.node.tasks.requester.test_import_result import Pair, pair, remove
+from tests.support.fakes.ref_stores import stored_refs
+from tests.support.fakes.trees import git, make_repository, write
 
 TEXT = "".join(f"line {n}\n" for n in range(1, 21))
 

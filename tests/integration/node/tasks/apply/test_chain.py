@@ -19,8 +19,8 @@ from node.tasks.requester.request import RunRequest
 from node.tasks.result_handlers import apply_change, show_change
 from node.tasks.state.ref_store import locate_store
 from node.tasks.state.task import Task
-from tests.fakes.trees import git, write
 from tests.integration.node.tasks.requester.test_import_result import Pair, pair
+from tests.support.fakes.trees import git, write
 
 TEXT = "".join(f"line {n}\n" for n in range(1, 31))
 TURNS = (

@@ -13,7 +13,7 @@ from node.base.git.bare import make_bare
 from node.base.git.command import Git
 from node.base.git.repository import find_repository
 from node.tasks.apply.merge import TreeMerge
-from tests.fakes.trees import git, make_repository, write
+from tests.support.fakes.trees import git, make_repository, write
 
 
 async def merging(folder: Path, environ: dict[str, str] | None = None) -> TreeMerge:

@@ -7,10 +7,10 @@ from pathlib import Path
 import pytest
 
 from mesh.base.errors import Refused
-from tests.fakes.private_project import CANARY, LINES, make_private
-from tests.fakes.trees import git, write
 from tests.integration.node.tasks.apply.test_apply import apply
 from tests.integration.node.tasks.requester.test_import_result import pair
+from tests.support.fakes.private_project import CANARY, LINES, make_private
+from tests.support.fakes.trees import git, write
 
 COMMIT = "git add -A; git -c user.name=W -c user.email=w@e.org commit -q"
 

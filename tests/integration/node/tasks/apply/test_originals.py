@@ -7,9 +7,9 @@ from __future__ import annotations
 import os
 from pathlib import Path
 
-from tests.fakes.trees import git, write
 from tests.integration.node.tasks.apply.test_apply import apply
 from tests.integration.node.tasks.requester.test_import_result import pair
+from tests.support.fakes.trees import git, write
 
 
 async def test_a_file_is_changed_as_it_is_on_disk_and_restored_exactly(tmp_path: Path):

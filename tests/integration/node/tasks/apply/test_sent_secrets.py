@@ -18,11 +18,11 @@ from node.jobs.state.stack import Site
 from node.tasks.requester.request import RunRequest
 from node.tasks.state.task import Task
 from tests.effort import soak_only
-from tests.fakes.job_lines import JobLine
-from tests.fakes.private_project import CANARY, LINES, make_private
-from tests.fakes.trees import git, make_repository, write
 from tests.integration.node.tasks.apply.test_new_branch import COMMIT, history
 from tests.integration.node.tasks.requester.test_import_result import Pair, pair
+from tests.support.fakes.job_lines import JobLine
+from tests.support.fakes.private_project import CANARY, LINES, make_private
+from tests.support.fakes.trees import git, make_repository, write
 
 PASSWORD = "Walrus7Tusk"
 SETTINGS = f"host: localhost:5432\napi: https://api.shop.example/v2\npassword: {PASSWORD}\n"

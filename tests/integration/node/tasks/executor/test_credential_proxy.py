@@ -17,9 +17,9 @@ from node.tasks.executor.credential_proxy import (
     encode_credentials,
     read_request_untrusted,
 )
-from tests.fakes.models import Models, models
-from tests.fakes.tls_server import by_certified_name
-from tests.fakes.tls_server import tls_server as tls_server
+from tests.support.fakes.models import Models, models
+from tests.support.fakes.tls_server import by_certified_name
+from tests.support.fakes.tls_server import tls_server as tls_server
 
 BODY = json.dumps(
     {"model": "claude-opus-5-5", "messages": [{"role": "user", "content": "SAY hi"}], "tools": [1]}

@@ -7,7 +7,7 @@ import sys
 
 from node.tasks.executor.job import EGRESS_PORT, EgressRoute, SandboxLaunch
 from node.tasks.launcher.bwrap import proxy_variables
-from tests.fakes.launched import run_command
+from tests.support.fakes.launched import run_command
 
 ASKS = """
 import os, socket, sys

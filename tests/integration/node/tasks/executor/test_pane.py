@@ -17,7 +17,7 @@ from node.tasks.launcher.bundle import CODE
 from node.tasks.launcher.bwrap import SandboxSpec, build_launch, task_binds
 from node.tasks.launcher.executor_handle import launch_in_pane, prepare_folder, read_exit
 from node.tasks.launcher.kill import kill_processes
-from tests.fakes.launched import real_sandbox
+from tests.support.fakes.launched import real_sandbox
 
 DEADLINE_S = 60
 both = pytest.mark.parametrize("sandboxed", [False, True], ids=["plain", "sandboxed"])

@@ -23,7 +23,7 @@ from node.tasks.launcher.executor_handle import (
     reattach,
 )
 from node.tasks.launcher.kill import kill_processes
-from tests.fakes.apple_rules import as_kqueue
+from tests.support.fakes.apple_rules import as_kqueue
 
 DEADLINE_S = 20
 

@@ -24,8 +24,8 @@ from node.tasks.executor.job import JobSpec
 from node.tasks.launcher import seatbelt
 from node.tasks.launcher.bwrap import Sandbox, SandboxSpec, sandbox_label, task_binds
 from node.tasks.launcher.mounts import Bind
-from tests.fakes.launched import run_command
 from tests.integration.node.tasks.worker.test_job import prepared
+from tests.support.fakes.launched import run_command
 
 FOUND = Sandbox(seatbelt.PROGRAM, reason="passed")
 OPEN = 'while [ "$1" != -- ]; do shift; done; shift; exec "$@"'

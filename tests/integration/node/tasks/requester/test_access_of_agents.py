@@ -5,9 +5,9 @@ import pytest
 from mesh.base.errors import Refused
 from node.base.messages.access import Access
 from node.base.operations.caller import CallingAgent, ProcessKey
-from tests.fakes.clone_answer import answer_clone
 from tests.integration.node.base.git.test_repository import make
 from tests.integration.node.tasks.worker.test_setup_cache import pair
+from tests.support.fakes.clone_answer import answer_clone
 
 AGENT = CallingAgent(ProcessKey(1, 1))
 

@@ -16,8 +16,8 @@ from node.base.operations.caller import CallingAgent, ProcessKey
 from node.tasks.requester.agent_limits import BUDGET_CENTS, OPEN_MAX, TIMEOUT_S, _budget_left_cents, limited_task
 from node.tasks.requester.request import RunRequest
 from node.tasks.state.task import WORKED, Key, Task
-from tests.fakes.machines import Fleet
 from tests.integration.node.tasks.agent.test_monitor import delegate, pair, reply
+from tests.support.fakes.machines import Fleet
 
 SESSION = CallingAgent(ProcessKey(50, 500))
 

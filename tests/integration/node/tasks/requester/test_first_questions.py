@@ -15,8 +15,8 @@ from node.cli.console import Console
 from node.cli.tree_questions import ask
 from node.tasks.requester.request import RunRequest
 from node.tasks.state.agent_spec import AgentRequest, checked_agent_request
-from tests.fakes.clone_answer import answer_clone
 from tests.integration.node.tasks.requester.test_import_result import pair
+from tests.support.fakes.clone_answer import answer_clone
 
 
 @pytest.mark.parametrize(

@@ -26,12 +26,12 @@ from node.tasks.requester.request import RunRequest
 from node.tasks.service import Tasks
 from node.tasks.state.result import result_json
 from node.tasks.state.task import WORKED, Task
-from tests.fakes.launched import real_sandbox
-from tests.fakes.machines import Fleet, Machine
-from tests.fakes.overlays import until
-from tests.fakes.ref_stores import store_of, stored_refs
-from tests.fakes.trees import git, make_repository, write
 from tests.integration.node.base.git.test_unpack import BLOB, COMMIT, TREE, commit_of, line, object_id, pack_of
+from tests.support.fakes.launched import real_sandbox
+from tests.support.fakes.machines import Fleet, Machine
+from tests.support.fakes.overlays import until
+from tests.support.fakes.ref_stores import store_of, stored_refs
+from tests.support.fakes.trees import git, make_repository, write
 
 DEADLINE_S = 60
 

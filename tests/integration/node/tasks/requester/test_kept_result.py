@@ -11,10 +11,10 @@ from node.tasks.gc import DAY_MS, sweep_old
 from node.tasks.requester.request import RunRequest
 from node.tasks.several.watch import SupersededRuns
 from node.tasks.state.task import Task
-from tests.fakes.ref_stores import stored_refs
-from tests.fakes.trees import git, write
 from tests.integration.node.tasks.apply.test_apply import TEXT, apply
 from tests.integration.node.tasks.requester.test_import_result import Pair, pair
+from tests.support.fakes.ref_stores import stored_refs
+from tests.support.fakes.trees import git, write
 
 
 async def typed(p: Pair, script: str) -> Task:

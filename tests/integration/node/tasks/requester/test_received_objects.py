@@ -9,9 +9,9 @@ import pytest
 
 from node.base.git.command import Git, GitFailed
 from node.tasks.requester.received_objects import LOOSE_MAX, copy_missing
-from tests.fakes.checkouts import User
 from tests.integration.node.base.git.test_repository import make, own_git, sh
 from tests.integration.node.base.git.test_snapshot import shell
+from tests.support.fakes.checkouts import User
 
 
 async def test_a_git_that_ends_before_it_has_read_the_pack_is_reported(tmp_path: Path) -> None:

@@ -20,9 +20,9 @@ from node.tasks.service import Tasks
 from node.tasks.state.lease import LEASE_S, LEASE_SLACK_S
 from node.tasks.state.output_reader import Frame
 from node.tasks.state.task import Key, Task, folder_name
-from tests.fakes.machines import FAST, Fleet, Machine
-from tests.fakes.overlays import until
 from tests.process.tasks.test_task_system import repository
+from tests.support.fakes.machines import FAST, Fleet, Machine
+from tests.support.fakes.overlays import until
 
 HASTY = dataclasses.replace(FAST, liveness_s=0.02)
 MINE = RunSettings(runs="mine")

@@ -19,10 +19,10 @@ from node.tasks.state.env_values import ENV_LOST
 from node.tasks.state.output_reader import Frame
 from node.tasks.state.task import WORKED, Key, Task
 from node.tasks.worker.receive_env import HELD_MAX
-from tests.fakes.files import at_rest
-from tests.fakes.machines import Fleet, Machine
-from tests.fakes.overlays import until
 from tests.integration.node.tasks.worker.test_server import Rogue
+from tests.support.fakes.files import at_rest
+from tests.support.fakes.machines import Fleet, Machine
+from tests.support.fakes.overlays import until
 
 SECRET = b"canary-4f7d1c9e2b8a\xff"
 LENDS = RunSettings(runs="mine", env=("TOKEN", "OTHER"))

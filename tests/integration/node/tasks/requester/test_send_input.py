@@ -11,8 +11,8 @@ import trio
 from mesh.base.errors import Usage
 from node.tasks.requester.request import RunRequest
 from node.tasks.state.output_reader import Frame
-from tests.fakes.machines import FAST, Fleet
-from tests.fakes.overlays import until
+from tests.support.fakes.machines import FAST, Fleet
+from tests.support.fakes.overlays import until
 
 
 @pytest.mark.parametrize("complete", [True, False])

@@ -16,9 +16,9 @@ from node.base.git.snapshot import take_snapshot
 from node.tasks.requester.request import RunRequest
 from node.tasks.requester.send_pack import write_pack
 from node.tasks.state.ref_store import list_stores, tidy_stores
-from tests.fakes.machines import Fleet
 from tests.integration.node.base.git.test_repository import find, make, own_git, sh
 from tests.integration.node.base.git.test_unpack import GIT
+from tests.support.fakes.machines import Fleet
 
 
 async def test_a_waiting_task_does_not_need_its_repository(tmp_path: Path):

@@ -16,7 +16,7 @@ from node.base.system.free_space import DISK_FREE_BYTES_MIN
 from node.tasks.requester import submit as requesting
 from node.tasks.requester.request import RunRequest, folder_in
 from node.tasks.requester.submit import make_folder
-from tests.fakes.machines import Fleet
+from tests.support.fakes.machines import Fleet
 
 
 async def test_an_invalid_request_is_refused_and_leaves_nothing(tmp_path: Path, monkeypatch: pytest.MonkeyPatch):

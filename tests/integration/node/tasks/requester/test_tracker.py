@@ -22,9 +22,9 @@ from node.tasks.requester.tracker import TaskTracker
 from node.tasks.service import Tasks
 from node.tasks.state.output_reader import Frame, Gap, Piece
 from node.tasks.state.task import Task, folder_name
-from tests.fakes.channels import TASK_PURPOSES
-from tests.fakes.machines import Fleet, Machine
-from tests.fakes.trees import make_repository
+from tests.support.fakes.channels import TASK_PURPOSES
+from tests.support.fakes.machines import Fleet, Machine
+from tests.support.fakes.trees import make_repository
 
 DEADLINE_S = 20
 

@@ -16,9 +16,9 @@ import trio
 
 from node.base.messages.tasks import TaskSpec
 from node.tasks.worker.tree_folders import make_empty_folders, make_private
-from tests.fakes.trees import git, write
 from tests.integration.node.base.git.test_repository import make
 from tests.integration.node.tasks.worker.test_setup_cache import Pair, pair
+from tests.support.fakes.trees import git, write
 
 LIST_MODES = """\
 import os

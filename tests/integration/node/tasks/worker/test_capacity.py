@@ -17,8 +17,8 @@ from node.tasks import service
 from node.tasks.launcher.gpu import has_gpu
 from node.tasks.requester import placement
 from node.tasks.requester.request import RunRequest
-from tests.fakes.machines import Fleet
-from tests.fakes.overlays import until
+from tests.support.fakes.machines import Fleet
+from tests.support.fakes.overlays import until
 
 ASKED = TASK_MESSAGES.encode(AskCapacity(1, None, 60))
 

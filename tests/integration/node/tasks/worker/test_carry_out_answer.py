@@ -25,8 +25,8 @@ from node.base.peers.purposes import PURPOSE_ANSWER
 from node.tasks.requester.request import RunRequest
 from node.tasks.service import Tasks
 from node.tasks.state.task import Task
-from tests.fakes.machines import MESH, Fleet, Machine
-from tests.fakes.overlays import until
+from tests.support.fakes.machines import MESH, Fleet, Machine
+from tests.support.fakes.overlays import until
 
 ASKS = RunSettings(runs="ask", terminals="mine")
 """These machines have no sandbox, so an approver needs a shell or must be named."""

@@ -19,7 +19,7 @@ from node.base.system.files import opened_folder
 from node.tasks.agent.given_login import record_login
 from node.tasks.state.result import HEAD_BYTES_MAX, ResultHeader, note_of, read_result_head_untrusted
 from node.tasks.worker.collect_script import AUTHOR, SETTINGS, STATUS, collect_command, ignored_in
-from tests.fakes.trees import git, make_repository, write
+from tests.support.fakes.trees import git, make_repository, write
 
 GIT = Git(os.environ, time_limit_s=60, trusted_home=False)
 

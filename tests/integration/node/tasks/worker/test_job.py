@@ -14,7 +14,7 @@ from node.tasks.launcher.bwrap import Sandbox
 from node.tasks.launcher.executor_handle import prepare_folder
 from node.tasks.state.task import WORKED, Key, Task
 from node.tasks.worker.job import build_job_spec, start_folder
-from tests.fakes.machines import Fleet
+from tests.support.fakes.machines import Fleet
 
 FOUND = Sandbox("/usr/bin/bwrap", b"filter", ("--disable-userns",))
 

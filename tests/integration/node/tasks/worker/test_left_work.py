@@ -30,12 +30,12 @@ from node.tasks.worker.runner import WORK_FOLDERS
 from node.tasks.worker.uncollected import MARK, set_work_aside, sweep_uncollected
 from node.undo.output_copies import adopt
 from node.undo.store import list_copies
-from tests.fakes.machines import Fleet
-from tests.fakes.overlays import until
-from tests.fakes.set_aside import undo
-from tests.fakes.trees import git, make_repository, write
 from tests.integration.node.tasks.requester.test_import_result import pair
 from tests.integration.node.tasks.test_gc import SPEC, task
+from tests.support.fakes.machines import Fleet
+from tests.support.fakes.overlays import until
+from tests.support.fakes.set_aside import undo
+from tests.support.fakes.trees import git, make_repository, write
 
 FILES = {
     "a.txt": "work\n",

@@ -11,8 +11,8 @@ import trio
 from mesh.base.clock import Now, read_clock
 from node.base.config.run_settings import RunSettings
 from node.tasks.requester.request import RunRequest
-from tests.fakes.machines import FAST, Fleet
-from tests.fakes.overlays import until
+from tests.support.fakes.machines import FAST, Fleet
+from tests.support.fakes.overlays import until
 
 HASTY = dataclasses.replace(FAST, liveness_s=0.02)
 FINISHES, KILLS = RunSettings(runs="mine"), RunSettings(runs="mine", partition="kill", partition_wait_s=300)

@@ -10,8 +10,8 @@ from mesh.records.kinds import CERTIFICATE, EXPULSION
 from node.base.config.run_settings import RunSettings
 from node.tasks.requester.request import RunRequest
 from node.tasks.state.context import MEMBERSHIP_KINDS
-from tests.fakes.machines import Fleet
-from tests.fakes.overlays import until
+from tests.support.fakes.machines import Fleet
+from tests.support.fakes.overlays import until
 
 
 def test_expulsions_are_handled_when_membership_changes():

@@ -18,10 +18,10 @@ from mesh.base.errors import Refused, Usage
 from node.base.config.policy_rules import person_text, read_line, write_line
 from node.base.operations.questions import Answer, Answers
 from node.tasks.launcher.bwrap import Sandbox
-from tests.fakes.clone_answer import answer_clone
-from tests.fakes.registry import Registry, open_registry
 from tests.integration.node.base.git.test_repository import make, sh
 from tests.integration.node.tasks.worker.test_setup_cache import pair
+from tests.support.fakes.clone_answer import answer_clone
+from tests.support.fakes.registry import Registry, open_registry
 from tests.unit.node.tasks.environment.test_registries import home_with
 from tests.unit.node.tasks.environment.test_toolchains import program, with_nvm
 

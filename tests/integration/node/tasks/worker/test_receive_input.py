@@ -9,8 +9,8 @@ import trio
 from node.base.messages.tasks import TASK_MESSAGES, Input
 from node.base.peers.purposes import PURPOSE_INPUT
 from node.tasks.requester.request import RunRequest
-from tests.fakes.machines import Fleet
 from tests.integration.node.tasks.worker.test_server import Rogue
+from tests.support.fakes.machines import Fleet
 
 
 async def test_input_for_other_tasks_is_refused(tmp_path: Path):

@@ -24,11 +24,11 @@ from node.tasks.requester.request import RunRequest
 from node.tasks.service import Tasks
 from node.tasks.state.run_times import RunTimes
 from node.tasks.state.task import Task
-from tests.fakes.channels import FakeChannel, FakeChannels
-from tests.fakes.launched import real_sandbox
-from tests.fakes.machines import FAST, Fleet, Machine
-from tests.fakes.overlays import until
 from tests.integration.node.base.git.test_repository import make, sh
+from tests.support.fakes.channels import FakeChannel, FakeChannels
+from tests.support.fakes.launched import real_sandbox
+from tests.support.fakes.machines import FAST, Fleet, Machine
+from tests.support.fakes.overlays import until
 
 LARGE_BYTES = 300_000
 

@@ -20,8 +20,8 @@ from node.tasks.state.events import CancelAsked, PolicyDecided
 from node.tasks.state.task import WORKED, Key, Task
 from node.tasks.worker import runner
 from node.tasks.worker.runner import exited_event
-from tests.fakes.machines import Fleet, Machine
-from tests.fakes.overlays import until
+from tests.support.fakes.machines import Fleet, Machine
+from tests.support.fakes.overlays import until
 
 DEADLINE_S = 20
 LAPTOP = node_id(SigningKey(b"laptop".ljust(32, b".")).public)

@@ -40,8 +40,8 @@ from node.tasks.state.approval_request import OPEN_ASKS_MAX
 from node.tasks.state.task import WORKED, Key, Task
 from node.tasks.worker.capacity import KEPT_MAX, LEFT_BYTES_MAX, WAITING_MAX
 from node.tasks.worker.server import NEVER_MAX, NEVER_MS, TREES_OF_OTHERS_MAX, read_offer_untrusted
-from tests.fakes.channels import TASK_PURPOSES
-from tests.fakes.machines import MESH, Fleet, Machine
+from tests.support.fakes.channels import TASK_PURPOSES
+from tests.support.fakes.machines import MESH, Fleet, Machine
 
 DEADLINE_S = 60
 

@@ -11,9 +11,9 @@ from node.base.messages.auto_setup import Install
 from node.tasks.requester.request import RunRequest
 from node.tasks.worker.install_outcomes import InstallOutcome, parse_outcomes_untrusted
 from node.tasks.worker.setup_script import blob_id, lock_files, programs_in, setup_command
-from tests.fakes.launched import real_sandbox
-from tests.fakes.trees import write
 from tests.integration.node.tasks.requester.test_import_result import pair
+from tests.support.fakes.launched import real_sandbox
+from tests.support.fakes.trees import write
 
 
 @pytest.mark.parametrize("content", [b"", b"#!/bin/sh\necho a\n", bytes(range(256))])

@@ -4,10 +4,10 @@ from __future__ import annotations
 
 from pathlib import Path
 
-from tests.fakes.trees import write
 from tests.integration.node.base.git.test_repository import make
 from tests.integration.node.tasks.worker.test_project_environment import FORCED, worker_environment
 from tests.integration.node.tasks.worker.test_setup_cache import pair
+from tests.support.fakes.trees import write
 
 
 async def test_pins_and_manifests_that_are_not_followed_are_named(tmp_path: Path):

@@ -8,10 +8,10 @@ from pathlib import Path
 import pytest
 
 from node.tasks.worker import spare_tree
-from tests.fakes.overlays import until
-from tests.fakes.ref_stores import store_of
-from tests.fakes.trees import git, write
 from tests.integration.node.tasks.requester.test_import_result import Pair, pair
+from tests.support.fakes.overlays import until
+from tests.support.fakes.ref_stores import store_of
+from tests.support.fakes.trees import git, write
 
 
 @pytest.fixture(autouse=True)

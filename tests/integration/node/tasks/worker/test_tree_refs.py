@@ -8,7 +8,7 @@ import pytest
 
 from node.base.messages.transfer import PackEnd, TreeRef
 from node.tasks.worker.tree_refs import create_tree_refs
-from tests.fakes.trees import git, make_repository
+from tests.support.fakes.trees import git, make_repository
 
 
 @pytest.mark.parametrize(

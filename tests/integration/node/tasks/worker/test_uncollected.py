@@ -16,11 +16,11 @@ from node.tasks.gc import DAY_MS, remove_orphans, sweep_old
 from node.tasks.state.task import WORKED, Key, Task
 from node.tasks.worker import collect_script
 from node.tasks.worker.uncollected import sweep_uncollected
-from tests.fakes.machines import Fleet
-from tests.fakes.ref_stores import store_of
-from tests.fakes.set_aside import undo
-from tests.fakes.trees import git, make_repository
 from tests.integration.node.tasks.requester.test_import_result import Pair, pair
+from tests.support.fakes.machines import Fleet
+from tests.support.fakes.ref_stores import store_of
+from tests.support.fakes.set_aside import undo
+from tests.support.fakes.trees import git, make_repository
 
 COMMIT = "echo two > a.txt; git -c user.name=W -c user.email=w@e.org commit -qam work; echo three > a.txt; "
 EATER = "import time; x = bytearray(120 << 20); time.sleep(30)"

@@ -6,7 +6,7 @@ from pathlib import Path
 
 import pytest
 
-from tests.fakes.checkouts import User
+from tests.support.fakes.checkouts import User
 
 
 @pytest.fixture

@@ -16,7 +16,7 @@ from node.base.projects.work_tree import WorkTree
 from node.terminals.checkouts.private_repository import CheckoutGit
 from node.terminals.checkouts.status import parse_status_untrusted, read_state, read_status
 from node.terminals.checkouts.task_tree import TaskTree, find_checkout
-from tests.fakes.checkouts import CLEAN, User, write
+from tests.support.fakes.checkouts import CLEAN, User, write
 
 
 def files_of(folder: Path) -> dict[Path, tuple[bytes, int]]:

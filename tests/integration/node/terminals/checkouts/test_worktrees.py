@@ -21,9 +21,9 @@ from node.terminals.checkouts.private_repository import CheckoutGit
 from node.terminals.checkouts.uncommitted import find_uncommitted
 from node.terminals.checkouts.worktrees import KEPT_REFS, Removal, Worktree, Worktrees
 from node.undo.restore import restore
-from tests.fakes.checkouts import User, write
-from tests.fakes.job_lines import make_context
-from tests.fakes.set_aside import undo
+from tests.support.fakes.checkouts import User, write
+from tests.support.fakes.job_lines import make_context
+from tests.support.fakes.set_aside import undo
 
 
 @pytest.fixture

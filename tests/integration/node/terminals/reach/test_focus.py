@@ -11,9 +11,9 @@ import trio
 
 from node.base.system.process_terminal import tty_of
 from node.terminals.reach.focus import ITERM_SCRIPT, focus
-from tests.fakes.agents import needs
-from tests.fakes.windows import PLAIN, UserTmux, open_user_tmux, open_window
 from tests.process.nodes import until
+from tests.support.fakes.agents import needs
+from tests.support.fakes.windows import PLAIN, UserTmux, open_user_tmux, open_window
 
 HOSTILE = '" & do shell script "touch canary"; $(touch canary) #(touch canary)'
 

@@ -11,7 +11,7 @@ from node.base.agents.claude.transcript import (
 )
 from node.base.agents.pricing import PRICES, cost_of
 from node.base.agents.transcript import BadLine, Kind
-from tests.fakes.transcripts import START_MS, STEP_MS, Claude, claude_usage, compact, process_note
+from tests.support.fakes.transcripts import START_MS, STEP_MS, Claude, claude_usage, compact, process_note
 
 
 def last(session):

@@ -5,7 +5,7 @@ import pytest
 
 from node.base.agents.codex.transcript import is_bookkeeping, parse_line_untrusted
 from node.base.agents.transcript import BadLine, Kind
-from tests.fakes.transcripts import Codex, compact
+from tests.support.fakes.transcripts import Codex, compact
 
 
 def last(session):

@@ -12,7 +12,7 @@ from mesh.base.errors import Refused, Usage
 from node.base.config.settings import SETTINGS
 from node.base.config.settings_form import read_form, save_form, without_secrets
 from node.base.home.paths import find_home
-from tests.fakes.commands import call_here
+from tests.support.fakes.commands import call_here
 
 HOOK = "when status=needs_you then=webhook:https://example.invalid/SECRET"
 

@@ -7,7 +7,7 @@ from pathlib import Path
 
 from node.base.git.command import Git
 from node.base.git.plain_folder import list_unignored, make_private_repository
-from tests.fakes.trees import write
+from tests.support.fakes.trees import write
 
 
 async def test_ignored_files_stay_here(tmp_path: Path):

@@ -14,7 +14,7 @@ from node.base.git.command import Git
 from node.base.git.repository import find_repository
 from node.base.git.snapshot import Snapshot, take_snapshot
 from node.base.git.untracked import Choice, Uncommitted
-from tests.fakes.trees import git, make_repository, write
+from tests.support.fakes.trees import git, make_repository, write
 
 
 @pytest.fixture

@@ -11,7 +11,7 @@ from pathlib import Path
 from node.base.home.files import CARRY, DATABASES, FILES, PARTS, REWRITE, DataFile, InBackup
 from node.base.home.paths import Home, find_home
 from node.machines.backup.contents import SAVED_NAMES, is_saved, part_of
-from tests.fakes.commands import ROOT
+from tests.support.fakes.commands import ROOT
 
 IN_BACKUP = {InBackup.SAVED: "yes", InBackup.ASKED: "on request"}
 
@@ -40,7 +40,9 @@ def test_the_files_of_a_home_and_their_order_of_copying_are_frozen() -> None:
         for part in PARTS
         for name in part.names
     ]
-    assert declared == json.loads((ROOT / "tests/vectors/home_files.json").read_text()), "edit that file by hand"
+    assert declared == json.loads((ROOT / "tests/support/vectors/home_files.json").read_text()), (
+        "edit that file by hand"
+    )
 
 
 def test_a_backup_of_0_2_0_deletes_no_file_that_was_added_later() -> None:

@@ -11,7 +11,7 @@ import pytest
 from node.base.home.last_run import read_last_run
 from node.base.home.log import open_log
 from node.base.home.paths import find_home
-from tests.fakes.commands import call_here
+from tests.support.fakes.commands import call_here
 
 BROKEN = ExceptionGroup("nursery", [ExceptionGroup("inner", [ValueError("a surrogate\ud83d")])])
 

@@ -18,8 +18,8 @@ from node.base.journal import store
 from node.base.journal.events import EVENTS, TEXT_BYTES_MAX, stored
 from node.base.journal.journal import KEPT_MS, PAGE_ROWS, Journal, open_journal
 from node.base.messages.tasks import STATES
-from tests.fakes.overlays import Clock, until
 from tests.process.nodes import ROOT
+from tests.support.fakes.overlays import Clock, until
 
 TOKEN = "ghp_" + "aB3dE6gH9jK2mN5pQ8sT1vW4yZ7cF0hL3oR6"
 

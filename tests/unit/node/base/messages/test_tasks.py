@@ -30,7 +30,7 @@ from node.base.messages.tasks import (
 )
 from node.base.messages.transfer import PackEnd, WantPack
 from node.base.peers.purposes import PURPOSE_ANSWER
-from tests.fakes.channels import TASK_PURPOSES
+from tests.support.fakes.channels import TASK_PURPOSES
 
 SPEC = TaskSpec(1, (b"make", b"test"), "shop", b"r" * 16, "ab" * 20, 600)
 BODY = OfferBody(b"t" * 16, 1, b"q" * 16, b"w" * 16, SPEC, 1_700_000_000_000, 1_700_000_600_000)

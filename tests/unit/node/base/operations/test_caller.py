@@ -30,7 +30,7 @@ from node.base.operations.caller import (
     read_makers,
     refuse_agents_here,
 )
-from tests.fakes.operations import OPERATIONS
+from tests.support.fakes.operations import OPERATIONS
 
 AGENT = ProcessKey(50, 500)
 PRIVILEGED = {name for name, one in OPERATIONS.items() if one.agents == "refused"}

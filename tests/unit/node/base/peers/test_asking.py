@@ -34,7 +34,7 @@ from node.limits.report import remote as report
 from node.sessions import remote as sessions
 from node.sessions.record import remote as record
 from node.sessions.say.handlers import SayHandlers
-from tests.fakes.channels import ALL_MINE, FakeNetwork
+from tests.support.fakes.channels import ALL_MINE, FakeNetwork
 
 
 def machine(number: int, state: Any = "live", *, linked: bool = True) -> Member:

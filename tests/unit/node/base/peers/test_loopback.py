@@ -7,7 +7,7 @@ import pytest
 from mesh.base.errors import Unreachable
 from mesh.base.names import NodeId
 from node.base.peers.loopback import Loopback
-from tests.fakes.channels import FakeNetwork
+from tests.support.fakes.channels import FakeNetwork
 
 ME = NodeId(b"m" * 16)
 

@@ -10,7 +10,7 @@ import trio.testing
 
 from mesh.records.kinds import PRESENCE
 from node.base.peers.member_changes import MEMBER_CHANGED, PRESENCES_CAME, pause_s, run_member_news
-from tests.fakes.replicas import Cast
+from tests.support.fakes.replicas import Cast
 
 
 def came(changes: trio.MemoryReceiveChannel[None]) -> bool:

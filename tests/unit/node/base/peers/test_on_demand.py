@@ -12,7 +12,7 @@ from mesh.base.errors import Unreachable
 from mesh.base.names import NodeId, OwnerId
 from mesh.base.ports import Member
 from node.base.peers.on_demand import DIALLED_MAX, LINK_S, OnDemandChannels, whom_to_ask
-from tests.fakes.channels import FakeNetwork
+from tests.support.fakes.channels import FakeNetwork
 
 
 def machine(number: int, state: str = "live", *, linked: bool = False) -> Member:

@@ -26,8 +26,8 @@ from node.base.peers.purposes import (
     PURPOSES,
     refusal,
 )
-from tests.fakes.overlays import founder, open_machine, until
 from tests.process.nodes import ROOT
+from tests.support.fakes.overlays import founder, open_machine, until
 
 NUMBERS = {one.number for one in PURPOSES}
 FROZEN = ("circuit", "observed address", "hole punch", "key rotation", "update")
@@ -56,7 +56,7 @@ def test_the_purposes_and_the_words_of_their_refusals_are_those_that_released_ve
     def machine(*, mine: bool) -> Member:
         return Member(bytes(16), bytes(32), "mini", bytes(16), "ana", mine, frozenset(), "live", None, True, (), None)
 
-    assert json.loads((ROOT / "tests/vectors/purposes.json").read_text()) == [
+    assert json.loads((ROOT / "tests/support/vectors/purposes.json").read_text()) == [
         {
             "number": one.number,
             "name": one.name,
@@ -67,7 +67,7 @@ def test_the_purposes_and_the_words_of_their_refusals_are_those_that_released_ve
             "to_no_role": refusal(PURPOSES, one.number, machine(mine=True)),
         }
         for one in PURPOSES
-    ], "edit tests/vectors/purposes.json by hand"
+    ], "edit tests/support/vectors/purposes.json by hand"
     assert refusal(PURPOSES, 511, machine(mine=True)) == "nobody serves that here"
 
 

@@ -25,8 +25,8 @@ from node.base.peers.purposes import (
 from node.base.peers.serving import serve
 from node.base.supervisor import REPLACED
 from node.sessions.say.delivery import OUTCOME_S
-from tests.fakes.channels import ALL_MINE, FakeNetwork
-from tests.fakes.machines import Fleet, Machine
+from tests.support.fakes.channels import ALL_MINE, FakeNetwork
+from tests.support.fakes.machines import Fleet, Machine
 
 
 async def test_other_people_get_half_of_the_channels_and_closed_ones_are_reused(tmp_path: Path):

@@ -10,7 +10,7 @@ import pytest
 from node.base.home.paths import find_home
 from node.base.storage.replaced_files import delete_old_replaced, erase_in_replaced
 from node.base.storage.restore_swap import REPLACED_TIME, copy_private, finish_restore, names_below
-from tests.fakes.trees import write
+from tests.support.fakes.trees import write
 
 REPLACED = "replaced-20260101-120000"
 

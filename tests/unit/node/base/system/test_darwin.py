@@ -1,7 +1,7 @@
 """Processes on macOS, against a stand-in for its C library.
 
 The bytes are constructed: ``kinfo_proc`` from its fields as golang.org/x/sys generates them from Apple's headers
-(unix/ztypes_darwin_arm64.go). The values in them are from ``tests.fakes.mac``, which names the Macs' recordings. The
+(unix/ztypes_darwin_arm64.go). The values in them are from ``tests.support.fakes.mac``, which names the Macs' recordings. The
 names ``2.1.233`` and ``claude.exe``, and the paths beside them, are as users report them in anthropics/claude-code,
 issues 87199, 74641 and 50662.
 """
@@ -26,8 +26,8 @@ from node.base.system import darwin, process_terminal, processes
 from node.base.system.process_table import OtherProcesses
 from node.sessions.processes.process_scan import AgentProcesses
 from node.tasks.launcher import kill
-from tests.fakes import mac as recorded
-from tests.fakes.operations import OPERATIONS
+from tests.support.fakes import mac as recorded
+from tests.support.fakes.operations import OPERATIONS
 
 I, P, L = c.c_int32, c.c_void_p, c.c_int64  # noqa: E741
 

@@ -10,8 +10,8 @@ import trio
 
 from mesh.base.errors import OurFault
 from node.base.system.http_client import open_response, read_body
-from tests.fakes.tls_server import by_certified_name
-from tests.fakes.tls_server import tls_server as tls_server
+from tests.support.fakes.tls_server import by_certified_name
+from tests.support.fakes.tls_server import tls_server as tls_server
 
 
 class NoNames(trio.abc.HostnameResolver):

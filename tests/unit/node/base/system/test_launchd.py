@@ -9,7 +9,7 @@ import pytest
 from node.base.system import launchd
 from node.base.system.launchd import parse_agent, render_agent
 from node.base.system.user_service import Answer
-from tests.fakes.mac import NO_SCREEN
+from tests.support.fakes.mac import NO_SCREEN
 
 
 def test_an_agent_is_a_property_list_with_the_words_as_they_are():

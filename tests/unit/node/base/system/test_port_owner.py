@@ -9,7 +9,7 @@ import sys
 import pytest
 
 from node.base.system.port_owner import port_holder, port_taken
-from tests.fakes.ports import free_port
+from tests.support.fakes.ports import free_port
 
 pytestmark = pytest.mark.skipif(sys.platform != "linux", reason="only Linux shows the sockets of a process as files")
 

@@ -9,7 +9,7 @@ from pathlib import Path
 import pytest
 
 from node.base.system.process_terminal import is_confined
-from tests.fakes.agents import needs
+from tests.support.fakes.agents import needs
 
 pytestmark = pytest.mark.skipif(sys.platform != "linux", reason="only Linux shows the sandbox of a process")
 

@@ -8,8 +8,8 @@ import pytest
 
 from mesh.base.errors import OurFault
 from node.cli.commands.machine import invite_ssh  # noqa: F401 (imported later, it would keep a stand-in)
-from tests.fakes.dialogue import Dialogue
-from tests.fakes.dialogue import cli as cli
+from tests.support.fakes.dialogue import Dialogue
+from tests.support.fakes.dialogue import cli as cli
 
 OUTSIDE = (
     "node.base.system.ssh.open_ssh",

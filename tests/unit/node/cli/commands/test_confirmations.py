@@ -12,7 +12,7 @@ from node.cli.commands.lesson.read_messages import read_messages
 from node.cli.commands.terminal import rename_kill_remove
 from node.cli.compat import claudectl
 from node.cli.compat.anthrex import _approve, with_stage
-from tests.fakes.command_user import Once, User, refusal, session_row, unknown
+from tests.support.fakes.command_user import Once, User, refusal, session_row, unknown
 
 LIMIT = min(LIMIT_KEYS)
 PLAN = {"tree": "t1", "files": [{"change": "M", "path": "a.py"}], "conflicts": ["a.py"]}

@@ -25,7 +25,7 @@ from node.cli.compat.commands import _announce
 from node.cli.compat.row import NewLine
 from node.cli.hidden_input import hidden_input
 from node.cli.shared.node import api_token, daemonize
-from tests.fakes.command_user import Once, Reached, User, refusal
+from tests.support.fakes.command_user import Once, Reached, User, refusal
 
 PART = {"role": "agent", "at": None, "tool": "Bash", "kind": "call", "text": "cat .env", "ok": True, "diff": None}
 PART |= {"input": None, "result": "contents of the file"}

@@ -13,7 +13,7 @@ from node.cli.diff_text import print_diff
 from node.cli.error_report import report_error
 from node.cli.table import print_fields, print_table
 from node.cli.tree_questions import ask
-from tests.fakes.command_user import HOSTILE, Once, User, refusal, session_row
+from tests.support.fakes.command_user import HOSTILE, Once, User, refusal, session_row
 
 PLAN = {"tree": "t1", "files": [{"change": "M", "path": HOSTILE}]}
 PARTY = {"kind": "person", "name": "mini"}

@@ -9,9 +9,9 @@ import pytest
 
 from mesh.base.errors import OurFault
 from node.cli.commands import invite, join
-from tests.fakes.dialogue import Dialogue
-from tests.fakes.dialogue import cli as cli
 from tests.integration.node.cli.commands.test_invite_and_join import LINK, make_link
+from tests.support.fakes.dialogue import Dialogue
+from tests.support.fakes.dialogue import cli as cli
 
 STOP = OurFault("the node ends the command here")
 

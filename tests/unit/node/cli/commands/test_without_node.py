@@ -17,9 +17,9 @@ from node.cli.commands.rule import command as rule_command
 from node.cli.console import Console
 from node.cli.shared.node import daemonize
 from node.machines.upkeep import purge
-from tests.fakes.command_user import Reached, User
-from tests.fakes.recorded_calls import Project, being_written
-from tests.fakes.trees import git
+from tests.support.fakes.command_user import Reached, User
+from tests.support.fakes.recorded_calls import Project, being_written
+from tests.support.fakes.trees import git
 
 TOKEN = "sk-ant-oat01-" + "a" * 90
 NOTICE = "when status=needs_you then=webhook:https://hooks.invalid/s3cret"

@@ -11,8 +11,8 @@ from mesh.base.errors import OurFault
 from node.base.system import program
 from node.cli.commands.self import uninstall
 from node.cli.shared.node.autostart import ensure_node
-from tests.fakes.dialogue import Dialogue
-from tests.fakes.dialogue import cli as cli
+from tests.support.fakes.dialogue import Dialogue
+from tests.support.fakes.dialogue import cli as cli
 
 
 @pytest.fixture

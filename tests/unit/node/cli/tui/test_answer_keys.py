@@ -8,7 +8,7 @@ from typing import Any
 
 from node.cli.tui.answers import REPEAT_S, SETTLE_S, Answers
 from node.inbox.items.offers import with_offers
-from tests.fakes.command_user import refusal
+from tests.support.fakes.command_user import refusal
 
 ITEM = {"id": "i1", "node": "n1", "digest": "d1", "name": "mini", "kind": "permission", "mode": "dialog"}
 ITEM |= {"what": "asks", "command": "make", "can_answer": True, "complete": True, "session": "s1", "task": None}

@@ -4,7 +4,7 @@ import time
 
 from node.cli.tui.inspector import inspector_lines
 from node.cli.tui.tree import Entry
-from tests.fakes.fleet_screen import row, state_of
+from tests.support.fakes.fleet_screen import row, state_of
 
 
 def test_the_inspector_shows_the_score_with_its_parts():

@@ -7,7 +7,7 @@ from rich.cells import cell_len
 
 from node.cli.tui.panes.line_view import styled_rows
 from node.cli.tui.panes.markdown import MARGIN, markdown_lines
-from tests.fakes.replies import COMMANDS_AND_FORMULAS, PIPES, TABLE_WITH_PIPES
+from tests.support.fakes.replies import COMMANDS_AND_FORMULAS, PIPES, TABLE_WITH_PIPES
 
 TABLE = "| file | state |\n|---|---|\n| 日本.py | **new** |"
 PIECES = [*"*_`>|#[]()\n\t 漢a\x1b\u202e", "**", "```", "- ", "1. ", "|-|-|", "&#27;", "<b>", "\n\n", "    "]

@@ -20,7 +20,7 @@ from node.cli.tui.panes.settings import SettingsPane
 from node.cli.tui.panes.terminal_stream import TerminalStream
 from node.cli.tui.router import Router
 from node.cli.tui.screen import FleetScreen
-from tests.fakes.command_user import Reached, refusal
+from tests.support.fakes.command_user import Reached, refusal
 
 JOB = {"gate": {"digest": "d1"}, "base": {"branch": "main"}, "line": "c1"}
 GATE = {"id": "i1", "digest": "d1", "kind": min(APPROVED_KINDS), "complete": True}

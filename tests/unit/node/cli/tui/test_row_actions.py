@@ -17,7 +17,7 @@ from node.cli.tui.dialogs import Confirmation, QuestionDialog
 from node.cli.tui.lines import strip_of
 from node.cli.tui.recorder import Recorder, Span
 from node.cli.tui.tree import Entry
-from tests.fakes.command_user import HOSTILE, refusal, session_row
+from tests.support.fakes.command_user import HOSTILE, refusal, session_row
 
 OFFERED = [{"do": do, "refused": None} for do in ("kill", "restart", "compact", "rm", "diff", "stop", "record")]
 TERMINAL = session_row("s1", terminal="t1", terminal_name="api", actions=OFFERED)

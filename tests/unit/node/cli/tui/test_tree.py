@@ -23,7 +23,7 @@ from node.cli.tui.options import DEFAULTS, read_options
 from node.cli.tui.sidebar import GLYPHS, entry_lines
 from node.cli.tui.state import FleetState
 from node.cli.tui.tree import View, entries
-from tests.fakes.fleet_screen import NOW_S, OPTIONS, item, row, sample, state_of, subagent, task
+from tests.support.fakes.fleet_screen import NOW_S, OPTIONS, item, row, sample, state_of, subagent, task
 
 
 def plain(*lines: Line) -> list[str]:

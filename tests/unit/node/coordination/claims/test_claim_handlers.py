@@ -28,9 +28,9 @@ from node.coordination.roles.feature import party_of
 from node.coordination.roles.proven_caller import Party
 from node.hooks.event import HookEvent
 from node.hooks.protocol import PERMISSION_REQUEST, PRE_TOOL_USE
-from tests.fakes.desks import NO_JOURNAL, Desk, Later, returning
-from tests.fakes.secrets import CANARY
-from tests.fakes.trees import ENVIRON, make_repository
+from tests.support.fakes.desks import NO_JOURNAL, Desk, Later, returning
+from tests.support.fakes.secrets import CANARY
+from tests.support.fakes.trees import ENVIRON, make_repository
 from tests.unit.node.coordination.claims.test_exclusive_runner import WANTED, running
 
 REPOSITORY = WANTED.repository

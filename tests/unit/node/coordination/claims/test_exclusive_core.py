@@ -54,7 +54,7 @@ from node.coordination.claims.exclusive.view import ExclusiveClaim
 from node.coordination.claims.exclusive.wire import read_message_untrusted, wish_of
 from node.coordination.roles.proven_caller import Party
 from node.tasks.state.start_conditions import ResultCheck
-from tests.fakes.desks import returning
+from tests.support.fakes.desks import returning
 
 A, B, C = (NodeId(bytes([number]) * 16) for number in (1, 2, 3))
 REPOSITORY, STORE = bytes(16), bytes(8)

@@ -38,9 +38,9 @@ from node.tasks.requester.clone_answer import CloneAnswer
 from node.tasks.requester.denied_paths import Denial
 from node.tasks.requester.request import RunRequest
 from node.tasks.state.task import REQUESTED
-from tests.fakes.desks import Desk, Later, returning
-from tests.fakes.secrets import CANARY
-from tests.fakes.trees import ENVIRON, git, make_repository, write
+from tests.support.fakes.desks import Desk, Later, returning
+from tests.support.fakes.secrets import CANARY
+from tests.support.fakes.trees import ENVIRON, git, make_repository, write
 from tests.unit.node.coordination.mail.machines import Machine, level
 from tests.unit.node.coordination.mail.machines import session as session_on
 

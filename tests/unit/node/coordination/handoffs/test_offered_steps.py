@@ -14,7 +14,7 @@ import trio.testing
 from node.jobs.state.actions import Offer, RunAgent
 from node.jobs.work.ports import JobSite
 from node.jobs.work.role_run import GONE_S, LOOK_S, TAKE_S, RoleRun
-from tests.fakes.desks import returning
+from tests.support.fakes.desks import returning
 
 OFFER = Offer("backend", "shop", "old", "old", ("Write it.",))
 TIMEOUT_S = 3600

@@ -9,8 +9,8 @@ from node.coordination.handoffs import service
 from node.coordination.handoffs.attachment import attachment_untrusted
 from node.coordination.handoffs.trees import Trees
 from node.coordination.mail.message import Draft
-from tests.fakes.desk import call, open_desk
-from tests.fakes.trees import make_repository, write
+from tests.support.fakes.desk import call, open_desk
+from tests.support.fakes.trees import make_repository, write
 
 
 async def test_a_file_that_agents_may_not_read_is_left_out_and_named(tmp_path, monkeypatch):

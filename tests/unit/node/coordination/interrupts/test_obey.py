@@ -17,7 +17,7 @@ from node.coordination.mail.handlers import MailHandlers
 from node.coordination.mail.message import Address, Draft
 from node.limits.budgets.feature import BUDGETS
 from node.terminals.feature import TERMINALS
-from tests.fakes.desks import Desk, Later, returning
+from tests.support.fakes.desks import Desk, Later, returning
 from tests.unit.node.coordination.claims.test_claim_handlers import Shop
 
 

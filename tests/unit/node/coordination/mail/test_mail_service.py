@@ -17,8 +17,8 @@ from node.coordination.mail.message import ANSWER, NOTICE, TTL_MS, Address
 from node.coordination.mail.open import open_mail
 from node.coordination.roles.bindings import Binding
 from node.coordination.roles.proven_caller import PERSON, Party
-from tests.fakes.desks import Desk, Later, returning
-from tests.fakes.secrets import CANARY
+from tests.support.fakes.desks import Desk, Later, returning
+from tests.support.fakes.secrets import CANARY
 
 
 def handlers_of(desk: Desk) -> MailHandlers:

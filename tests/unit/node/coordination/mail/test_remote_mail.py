@@ -19,7 +19,7 @@ from node.coordination.mail import state, store
 from node.coordination.mail import wire as codec
 from node.coordination.mail.message import ANSWER, Address
 from node.coordination.roles.proven_caller import PERSON, SUPERVISOR, Party
-from tests.fakes.desks import Desk
+from tests.support.fakes.desks import Desk
 
 
 async def post(desk: Desk, peer: Member, *letters: bytes) -> None:

@@ -22,7 +22,7 @@ from node.coordination.roles.orders import Orders, ask_machine
 from node.coordination.roles.proven_caller import Party
 from node.coordination.roles.service import bindings_file
 from node.sessions.feature import FLEET
-from tests.fakes.desks import Desk
+from tests.support.fakes.desks import Desk
 
 
 @pytest.fixture

@@ -34,7 +34,7 @@ from node.tasks.agent.task_gate import has_tools
 from node.tasks.requester.agent_limits import BUDGET_CENTS
 from node.tasks.state.approval_request import waiting_body
 from node.tasks.state.task import WORKED
-from tests.fakes.desks import Desk, Later, returning
+from tests.support.fakes.desks import Desk, Later, returning
 from tests.unit.node.coordination.mail.test_mail_service import route
 from tests.unit.node.tasks.test_worker_rights import LAPTOP, TASK
 

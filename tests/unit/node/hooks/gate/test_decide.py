@@ -9,7 +9,7 @@ import pytest
 from mesh.base.errors import Refused
 from node.hooks.gate.always_allow import exact_rule
 from node.hooks.protocol import BY_OWN_RULES
-from tests.fakes.gate import Gate
+from tests.support.fakes.gate import Gate
 
 
 @pytest.fixture

@@ -23,7 +23,7 @@ from node.hooks.plugins.install import Plugin, find_plugins
 from node.hooks.plugins.machines import MACHINES_FOLDER
 from node.hooks.plugins.receipts import installed_agents, installed_since_ms
 from node.hooks.plugins.verify import check_consent, check_files
-from tests.fakes.worker import files_in
+from tests.support.fakes.worker import files_in
 
 TRUST = b'\n[hooks.state]\n\n[hooks.state."hivemesh@hivemesh:hooks/hooks.json:stop:0:0"]\ntrusted_hash = "x"\n'
 CONFIGS = [

@@ -5,7 +5,7 @@ from __future__ import annotations
 from pathlib import Path
 
 from node.hooks.undo.globs import Globs
-from tests.fakes.trees import write
+from tests.support.fakes.trees import write
 
 
 def test_a_search_at_any_depth_enters_no_link(tmp_path: Path):

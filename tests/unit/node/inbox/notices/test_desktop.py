@@ -13,8 +13,8 @@ from hypothesis import strategies as st
 from node.inbox.notices.desktop import LINE_CHARS_MAX, notice_command
 from node.tasks.requester.notifier import WAITING_MAX, Notifier
 from node.tasks.requester.request import RunRequest
-from tests.fakes.machines import Fleet
-from tests.fakes.overlays import until
+from tests.support.fakes.machines import Fleet
+from tests.support.fakes.overlays import until
 
 
 @given(st.text(), st.text())

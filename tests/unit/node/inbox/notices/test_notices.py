@@ -19,7 +19,7 @@ from node.inbox.notices.content import outside_text, webhook_body
 from node.inbox.notices.notices import Notices
 from node.inbox.notices.triggers import Notice, Trigger
 from node.web.push.message import message_of
-from tests.fakes.inbox_machine import SECRET
+from tests.support.fakes.inbox_machine import SECRET
 
 ITEM = {"id": "i", "kind": "permission", "node": "n", "name": "mini", "project": "shop", "agent": "claude"}
 ITEM |= {"what": "wants to use Bash", "form": "command"}

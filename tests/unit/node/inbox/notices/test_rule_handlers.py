@@ -14,8 +14,8 @@ from node.base.home.paths import Home, find_home
 from node.base.operations.call import Call
 from node.base.operations.caller import CallingAgent, ProcessKey
 from node.inbox.notices.rule_handlers import RuleHandlers, own_lines
-from tests.fakes.gate import Gate
-from tests.fakes.inbox_machine import SECRET, Laptop
+from tests.support.fakes.gate import Gate
+from tests.support.fakes.inbox_machine import SECRET, Laptop
 
 DENY, ALLOW = "deny tool=WebFetch", "allow tool=WebSearch"
 

@@ -13,9 +13,9 @@ from node.jobs.branch.branch import JobBranch
 from node.jobs.branch.target import find_target
 from node.jobs.state.update import Update
 from node.undo.store import list_copies
-from tests.fakes.job_home import refused
-from tests.fakes.job_lines import JOB, JobLine, make_context
-from tests.fakes.trees import git, make_repository, write
+from tests.support.fakes.job_home import refused
+from tests.support.fakes.job_lines import JOB, JobLine, make_context
+from tests.support.fakes.trees import git, make_repository, write
 
 
 @pytest.fixture

@@ -23,10 +23,10 @@ from node.jobs.plan.agent_reports import REASONS_CHARS_MAX
 from node.jobs.plan.plan import Plan, StepPlan
 from node.jobs.state.stack import Layer, Site
 from node.jobs.work.model import parse_judgement_untrusted
-from tests.fakes.job_home import refused, returning
-from tests.fakes.job_lines import JOB, JobLine, make_context
-from tests.fakes.secrets import CANARY
-from tests.fakes.trees import git, make_repository, write
+from tests.support.fakes.job_home import refused, returning
+from tests.support.fakes.job_lines import JOB, JobLine, make_context
+from tests.support.fakes.secrets import CANARY
+from tests.support.fakes.trees import git, make_repository, write
 
 KEY = "ghp_" + "Ab3dE6gH9jK2mN5pQ8sT1vW4yZ7bC0eF3hJ6"
 SITE = Site("github", "https://github.com", "ana/shop", "origin", "main")

@@ -27,7 +27,7 @@ from node.jobs.lead.cautions import cautions_of
 from node.jobs.plan.plan import Plan, StepPlan, Verifier
 from node.jobs.state.job import Landing
 from node.jobs.state.stack import Caution, Layer, Site, Stack
-from tests.fakes.job_home import JOB, Home, refused, returning
+from tests.support.fakes.job_home import JOB, Home, refused, returning
 
 SITE = Site("github", "https://github.localhost", "ana/shop", "origin", "main")
 PLAN = Plan((StepPlan("one", run="make", verify=(Verifier("run", "make test"),)),))

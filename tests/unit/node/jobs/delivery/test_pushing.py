@@ -20,9 +20,9 @@ from node.jobs.service.start import StartRequest
 from node.jobs.state.events import Order
 from node.jobs.state.job import Landing
 from node.jobs.state.stack import Fix, Layer, Site, Stack
-from tests.fakes.job_home import COMMAND, FROM_LAPTOP, JOB, refused, returning
-from tests.fakes.job_lines import JobLine
-from tests.fakes.trees import git, make_repository
+from tests.support.fakes.job_home import COMMAND, FROM_LAPTOP, JOB, refused, returning
+from tests.support.fakes.job_lines import JobLine
+from tests.support.fakes.trees import git, make_repository
 
 SITE = Site("github", "https://github.com", "ana/shop", "origin", "main", "old")
 

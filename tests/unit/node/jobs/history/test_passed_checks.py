@@ -13,7 +13,7 @@ from node.jobs.history.store import Origin
 from node.jobs.state.actions import RunCommand
 from node.jobs.state.events import Ended
 from node.tasks.state.history_schema import SCHEMA
-from tests.fakes.job_home import returning
+from tests.support.fakes.job_home import returning
 
 
 @pytest.mark.parametrize("why", ["", "has_carry", "is_unproved", "must_run", "no check"])

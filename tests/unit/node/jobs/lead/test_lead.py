@@ -19,8 +19,8 @@ from node.jobs.state.actions import Record
 from node.jobs.state.events import Answered
 from node.jobs.state.job import Settings
 from tests.effort import soak_only
-from tests.reference.replies import check_replies
 from tests.sim.jobs import Reply, World, prompt_of, verdict
+from tests.support.reference.replies import check_replies
 from tests.unit.node.jobs.lead.worlds import HEAD, TWO, blocked, decide, goal, in_turn, plan, task
 
 ANSWER = {"do": "retry", "step": "a", "text": "port 80", "why": "the README says so"}

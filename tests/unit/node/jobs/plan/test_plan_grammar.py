@@ -19,7 +19,7 @@ from node.jobs.plan.profile_keys import override
 from node.jobs.plan.render import to_toml
 from node.jobs.plan.size import judge_size, with_sizes
 from node.tasks.requester.placement import SYSTEMS, read_requirements
-from tests.fakes.plans import ANTHREX_PLAN, CLAUDECTL_JSON, CLAUDECTL_TOML, GOAL, PLANS, TASK_FILE
+from tests.support.fakes.plans import ANTHREX_PLAN, CLAUDECTL_JSON, CLAUDECTL_TOML, GOAL, PLANS, TASK_FILE
 
 STEP = '[[task]]\nname = "a"\nprompt = "x"\n'
 

@@ -8,7 +8,7 @@ import pytest
 
 from node.jobs.profile.detect.ci_omitted import OMITTED_MAX, omitted_commands
 from node.jobs.state.events import Ended
-from tests.fakes.secrets import CANARY
+from tests.support.fakes.secrets import CANARY
 from tests.unit.node.jobs.profile.test_ci_meaning import files
 from tests.unit.node.jobs.profile.test_profiles import ignore, opened, with_machine
 

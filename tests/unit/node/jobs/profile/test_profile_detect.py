@@ -10,7 +10,7 @@ import pytest
 from node.jobs.profile.detect.candidates import CHECKS_MAX, find_candidates_untrusted
 from node.jobs.profile.detect.ci import parse_ci_untrusted, skipped_tests
 from node.jobs.profile.detect.files import FILE_BYTES_MAX, MANIFESTS, WORKFLOWS_MAX, Files, read_files
-from tests.fakes.ci_files import GITLAB, PACKAGE, WORKFLOW
+from tests.support.fakes.ci_files import GITLAB, PACKAGE, WORKFLOW
 
 
 def checks(files: dict[str, str]) -> list[str]:

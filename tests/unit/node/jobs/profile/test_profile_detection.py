@@ -16,7 +16,7 @@ from node.jobs.profile.record import Record, Version, card_text, state_of, with_
 from node.jobs.state.actions import RunAgent
 from node.jobs.state.events import Ended
 from node.jobs.work.ports import Machine
-from tests.fakes.secrets import CANARY
+from tests.support.fakes.secrets import CANARY
 
 LAPTOP, TOWER = (Machine(f"{name}-id", name, "linux-x86_64", True) for name in ("laptop", "tower"))
 MAC = Machine("mac-id", "mac", "macos-arm64", False)

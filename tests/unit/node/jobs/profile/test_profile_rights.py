@@ -18,8 +18,8 @@ from node.jobs.profile.handlers import ProfileHandlers
 from node.jobs.profile.record import Checked, Version
 from node.jobs.state.actions import RunAgent
 from node.jobs.work.ports import Machine
-from tests.fakes.job_home import AGENT, LAPTOP, MINI, refused, returning
-from tests.fakes.trees import write
+from tests.support.fakes.job_home import AGENT, LAPTOP, MINI, refused, returning
+from tests.support.fakes.trees import write
 from tests.unit.node.jobs.profile.test_profiles import opened
 
 

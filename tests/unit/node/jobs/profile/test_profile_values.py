@@ -19,8 +19,8 @@ from node.jobs.profile.idle import Facts, IdleState, IdleTerms, parse_terms_untr
 from node.jobs.profile.model_handlers import ask_agents, parse_choices_untrusted
 from node.jobs.profile.record import Record, Version
 from node.jobs.profile.remote import parse_copy_untrusted
-from tests.fakes import ci_files
-from tests.fakes.agents import PLACES
+from tests.support.fakes import ci_files
+from tests.support.fakes.agents import PLACES
 
 OLD_TABLE = """\
 [models.implementer.small]

@@ -16,7 +16,7 @@ from node.jobs.service.run_action import site_of
 from node.jobs.state.actions import Merge, RunCommand
 from node.jobs.state.events import Ended, Failed, Order, Started
 from node.tasks.requester.agent_limits import TIMEOUT_S
-from tests.fakes.job_home import FROM_LAPTOP, JOB, LAPTOP, refused, returning
+from tests.support.fakes.job_home import FROM_LAPTOP, JOB, LAPTOP, refused, returning
 
 WRITER = Plan((StepPlan("one", "Do it."),))
 

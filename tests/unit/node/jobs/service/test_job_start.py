@@ -20,7 +20,7 @@ from node.jobs.state.stack import Site, Stack
 from node.jobs.work.submit import with_step_config
 from node.tasks.requester.agent_limits import OPEN_MAX
 from node.tasks.state.task import WORKED, Task
-from tests.fakes.job_home import AGENT, COMMAND, refused, returning
+from tests.support.fakes.job_home import AGENT, COMMAND, refused, returning
 
 
 @pytest.fixture

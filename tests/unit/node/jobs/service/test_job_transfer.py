@@ -18,8 +18,8 @@ from node.jobs.plan.plan import Plan, StepPlan
 from node.jobs.service.job_transfer import Handover, JobTransfer
 from node.jobs.service.start import Brief
 from node.jobs.state.update import Update
-from tests.fakes.job_home import COMMAND, FROM_LAPTOP, JOB, LAPTOP, MINI, Wire, refused, returning
-from tests.fakes.trees import git, make_repository
+from tests.support.fakes.job_home import COMMAND, FROM_LAPTOP, JOB, LAPTOP, MINI, Wire, refused, returning
+from tests.support.fakes.trees import git, make_repository
 
 
 async def take(home, plan=COMMAND, job=JOB):

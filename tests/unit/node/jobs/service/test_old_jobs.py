@@ -10,8 +10,8 @@ from node.jobs.service.jobs import DAY_MS
 from node.jobs.service.store import Change, Origin
 from node.jobs.state.events import Order
 from node.undo.store import list_copies
-from tests.fakes.job_home import FROM_LAPTOP, JOB
-from tests.fakes.trees import git, make_repository
+from tests.support.fakes.job_home import FROM_LAPTOP, JOB
+from tests.support.fakes.trees import git, make_repository
 
 
 @pytest.fixture

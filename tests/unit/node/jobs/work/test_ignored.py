@@ -8,7 +8,7 @@ import pytest
 
 from node.jobs.work.ignored import find_missed
 from node.tasks.state.failure_clues import find_clues_untrusted
-from tests.fakes.trees import write
+from tests.support.fakes.trees import write
 
 UNSENT = [".env", "lib/", "shop/_version.py", "conf/local.json"]
 

@@ -19,8 +19,8 @@ from node.jobs.work.run import ActionRun, Shared
 from node.jobs.work.work import Work
 from node.tasks.state.lease import LEASE_SLACK_S
 from node.tasks.state.task import Task
-from tests.fakes.desk import Desk, open_desk
-from tests.fakes.trees import make_repository
+from tests.support.fakes.desk import Desk, open_desk
+from tests.support.fakes.trees import make_repository
 
 ONE_SLOT = Capacity("allow", "", "linux", slots=1, platform="linux-x86_64")
 FULL = "waits for a free slot"

@@ -24,8 +24,8 @@ from node.jobs.work.run import ActionRun
 from node.jobs.work.submit import StepSubmitter, key_of, with_step_config
 from node.jobs.work.work import Work
 from node.tasks.state.task import Task
-from tests.fakes.job_home import MINI, refused, returning
-from tests.fakes.trees import make_repository
+from tests.support.fakes.job_home import MINI, refused, returning
+from tests.support.fakes.trees import make_repository
 
 KEY = "ghp_" + "Ab3dE6gH9jK2mN5pQ8sT1vW4yZ7bC0eF3hJ6"
 SITE = JobSite("job", Path("/shop"), base="base")

@@ -27,8 +27,8 @@ from node.learning.distil.logins import ReadingLogin
 from node.learning.observe.observer import _prepared
 from node.sessions.transcripts.store import PromptDecision
 from node.tasks.feature import TASKS
-from tests.fakes.desks import Services, returning
-from tests.fakes.secrets import CANARY, SHAPES
+from tests.support.fakes.desks import Services, returning
+from tests.support.fakes.secrets import CANARY, SHAPES
 
 
 @pytest.mark.parametrize("cause", ["no_login", "limit"])

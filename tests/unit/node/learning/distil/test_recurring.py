@@ -32,8 +32,8 @@ from node.learning.lessons.wording import repeats_in_words, use_of
 from node.sessions.transcripts.failures_and_corrections import mute_corrections
 from node.sessions.transcripts.given_prompts import mark_given
 from node.sessions.transcripts.store import DAY_MS
-from tests.fakes.learner import open_machine
-from tests.fakes.transcripts import Claude
+from tests.support.fakes.learner import open_machine
+from tests.support.fakes.transcripts import Claude
 
 BUMP, NOTES = "bump the version too", "and write the release notes"
 BUMP_RULE, NOTES_RULE = "Raise the version with each change.", "Add release notes to each change."

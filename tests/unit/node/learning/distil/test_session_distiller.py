@@ -12,10 +12,10 @@ from mesh.base.errors import Refused, Unreachable
 from node.learning.distil.distiller import PAUSE_MS, RUNS_MAX, SessionDistiller
 from node.learning.distil.proposals import WEEK_MS, WEEKLY_MAX, LessonProposals
 from node.sessions.transcripts.store import DAY_MS
-from tests.fakes.learner import edit, open_machine, run, session
-from tests.fakes.lessons import by
-from tests.fakes.secrets import SHAPES
-from tests.fakes.transcripts import START_MS, Codex
+from tests.support.fakes.learner import edit, open_machine, run, session
+from tests.support.fakes.lessons import by
+from tests.support.fakes.secrets import SHAPES
+from tests.support.fakes.transcripts import START_MS, Codex
 
 STAT = ("gh pr diff {} --stat", "Exit code 1\nunknown flag: --stat"), ("gh pr diff {} --name-only", "")
 CURE = """Here it is:

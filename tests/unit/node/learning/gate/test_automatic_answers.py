@@ -19,8 +19,8 @@ from node.learning.gate.evidence import Evidence
 from node.learning.gate.gate import Gate
 from node.learning.gate.prompt import ModelAnswer, Prompt
 from node.learning.gate.propose_lines import Proposer
-from tests.fakes.desks import NO_JOURNAL, Asked, returning
-from tests.fakes.secrets import SHAPES
+from tests.support.fakes.desks import NO_JOURNAL, Asked, returning
+from tests.support.fakes.secrets import SHAPES
 
 PROMPT = Prompt("claude", "s1", "shop", "/shop", "Bash", "make", {"command": "make"})
 FOUND = Evidence(PROMPT, SimpleNamespace(score=0, because=(), cautioners=()))

@@ -21,7 +21,7 @@ from node.learning.review.feature import ReviewHandlers
 from node.learning.review.insights import Insight
 from node.sessions.feature import WATCHER
 from node.tasks.feature import TASKS
-from tests.fakes.desks import NO_JOURNAL, Asked, Later, Services, returning
+from tests.support.fakes.desks import NO_JOURNAL, Asked, Later, Services, returning
 
 AGENT = CallingAgent(ProcessKey(1, 1), project="shop")
 

@@ -15,9 +15,9 @@ from node.base.storage.state_file import typed_file
 from node.inbox.feature import INBOX
 from node.learning.feature import HIVE
 from node.learning.lessons.departed import DepartedLessons, Saved
-from tests.fakes.desks import Asked, Later, Services
-from tests.fakes.lessons import by
-from tests.fakes.records import FakeNode
+from tests.support.fakes.desks import Asked, Later, Services
+from tests.support.fakes.lessons import by
+from tests.support.fakes.records import FakeNode
 
 
 @pytest.mark.parametrize("answer", ["keep", "decline", "forget"])

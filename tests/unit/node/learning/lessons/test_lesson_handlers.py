@@ -21,8 +21,8 @@ from node.learning.lessons.import_export import LessonFileHandlers
 from node.learning.lessons.share import LessonShareHandlers
 from node.learning.prompts.feature import CurriculumHandler
 from node.learning.prompts.teacher import Teacher
-from tests.fakes.lessons import by
-from tests.fakes.records import FakeNode
+from tests.support.fakes.lessons import by
+from tests.support.fakes.records import FakeNode
 
 
 def as_agent(repository: str = "", **args: object) -> Call:

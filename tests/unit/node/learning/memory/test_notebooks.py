@@ -36,8 +36,8 @@ from node.learning.memory.notebooks import Notebooks
 from node.learning.memory.remote import Exchange
 from node.learning.memory.service import Memory
 from node.learning.memory.task_notes import TaskNotes
-from tests.fakes.desks import Desk, Services, returning
-from tests.fakes.secrets import CANARY
+from tests.support.fakes.desks import Desk, Services, returning
+from tests.support.fakes.secrets import CANARY
 
 SHOP = NotedRepository("o0123456789ab", "", "shop")
 SECRET = f"password={CANARY}\n"

@@ -17,7 +17,7 @@ from node.learning.memory import folders, merge, notebooks, store
 from node.learning.memory.task_notes import TaskNotes
 from node.tasks.state.agent_notes import GIVEN_NOTES
 from node.undo.store import list_copies
-from tests.fakes.secrets import SHAPES
+from tests.support.fakes.secrets import SHAPES
 
 
 def test_a_change_that_cannot_wait_is_saved_for_undo(tmp_path: Path, monkeypatch: pytest.MonkeyPatch):

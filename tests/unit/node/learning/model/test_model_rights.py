@@ -14,9 +14,9 @@ from node.learning.model.chat import Question, Reply, parse_reply_untrusted
 from node.learning.model.client import find_models
 from node.learning.model.drill import CASES
 from node.learning.model.state import ModelState, fingerprint, read_state
-from tests.fakes.chat_server import completion
-from tests.fakes.desks import returning
-from tests.fakes.secrets import CANARY
+from tests.support.fakes.chat_server import completion
+from tests.support.fakes.desks import returning
+from tests.support.fakes.secrets import CANARY
 
 REMOTE = Endpoint("https://model.invalid/v1", "m")
 

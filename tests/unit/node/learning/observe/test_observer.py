@@ -12,9 +12,9 @@ from node.base.agents.transcript import TEXT_CHARS_MAX
 from node.hooks.event import HookEvent
 from node.sessions.transcripts import ingest, store
 from node.sessions.transcripts.store import DAY_MS
-from tests.fakes.learner import edit, open_machine, run, session
-from tests.fakes.lessons import forget
-from tests.fakes.transcripts import START_MS, Claude, Codex, claude_usage, write
+from tests.support.fakes.learner import edit, open_machine, run, session
+from tests.support.fakes.lessons import forget
+from tests.support.fakes.transcripts import START_MS, Claude, Codex, claude_usage, write
 
 RED = "Exit code 1\nFAILED tests/test_a.py::test_b - assert 1 == 2"
 TOKEN = "gh" + "p_aB3dE5gH7jK9mN1pQ3sT5vW7yZ9bC1eF3hJ5"

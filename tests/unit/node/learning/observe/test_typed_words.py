@@ -4,8 +4,8 @@ from __future__ import annotations
 
 import pytest
 
-from tests.fakes.learner import open_machine, session
-from tests.fakes.transcripts import Codex
+from tests.support.fakes.learner import open_machine, session
+from tests.support.fakes.transcripts import Codex
 
 RULE = "Never commit without signing."
 

@@ -16,8 +16,8 @@ from node.hooks.protocol import LESSONS_FILE
 from node.learning.prompts.hook_files import HookFiles
 from node.learning.prompts.task_lessons import TaskLessons
 from node.learning.prompts.teacher import Teacher
-from tests.fakes.desks import NO_JOURNAL
-from tests.fakes.records import FakeNode
+from tests.support.fakes.desks import NO_JOURNAL
+from tests.support.fakes.records import FakeNode
 
 
 @pytest.mark.parametrize("is_own", [False, True])

@@ -16,8 +16,8 @@ from node.base.messages.agents import AgentReport
 from node.learning.prompts.task_lessons import outcome_of
 from node.learning.prompts.teacher import Teacher
 from node.tasks.state.task import Task
-from tests.fakes.lessons import Unshared
-from tests.fakes.machines import Fleet
+from tests.support.fakes.lessons import Unshared
+from tests.support.fakes.machines import Fleet
 
 
 async def test_lessons_reach_no_task_of_another_person(tmp_path: Path) -> None:

@@ -16,7 +16,7 @@ from node.cli.commands.rule.stats import scorecard
 from node.learning.review.decisions import decisions_in, folded
 from node.learning.review.insights import WEEK_MS, SessionUse, accuracy_gaps, context_blowouts, cost_trend
 from node.learning.review.stats import GROUPS_MAX, accuracy, impact, learning, times
-from tests.fakes.journals import history, write_journal
+from tests.support.fakes.journals import history, write_journal
 
 CLAIMED = ("decision", "session", "project", "tool", "subject", "verdict", "source", "confidence", "because", "took_ms")
 

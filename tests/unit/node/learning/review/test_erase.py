@@ -12,7 +12,7 @@ from mesh.base.names import base32
 from node.base.journal import store
 from node.base.journal.journal import Journal
 from node.learning.review.erase import erase_forgotten
-from tests.fakes.journals import history, write_journal
+from tests.support.fakes.journals import history, write_journal
 
 WORDS = "Never feed the zebra."
 

@@ -12,8 +12,8 @@ from node.base.agents.transcript import Kind, Row
 from node.base.messages.sync import FILE_BYTES_MAX, Offer, OfferedFile
 from node.learning.skills import library
 from node.learning.skills.repeats import find_repeats
-from tests.fakes.conversation import KEY
-from tests.fakes.secrets import SHAPES
+from tests.support.fakes.conversation import KEY
+from tests.support.fakes.secrets import SHAPES
 
 MAIN = OfferedFile("SKILL.md", b"Do it.\n")
 

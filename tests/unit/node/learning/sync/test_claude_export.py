@@ -15,7 +15,7 @@ from hive.unit import text_pattern
 from mesh.base.errors import Refused
 from node.learning.sync import files
 from node.learning.sync.export import Exports, Plan, note_of, rule_of
-from tests.fakes.lessons import accepting, by, view_of
+from tests.support.fakes.lessons import accepting, by, view_of
 
 
 def lesson(pattern: str, yes: bool = True, who: str = "me", accepted: bool = True, **more: Any) -> Lesson:

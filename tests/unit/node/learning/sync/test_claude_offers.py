@@ -29,8 +29,8 @@ from node.learning.sync.received import Received
 from node.learning.sync.remote import receive_offer, send_offers
 from node.learning.sync.section import add_notes
 from node.learning.sync.store import Store
-from tests.fakes.channels import FakeNetwork
-from tests.fakes.lessons import owner
+from tests.support.fakes.channels import FakeNetwork
+from tests.support.fakes.lessons import owner
 
 MINI = Member(
     NodeId(b"m" * 16), b"", "mini", owner("me"), "me", True, frozenset({"member"}), "live", None, True, (), None

@@ -29,8 +29,8 @@ from node.learning.sync.feature import SyncHandlers
 from node.learning.sync.propose_offers import OfferProposer
 from node.learning.sync.received import Received
 from node.sessions.record.feature import RECORD
-from tests.fakes.desks import Desk, Later, returning
-from tests.fakes.secrets import CANARY
+from tests.support.fakes.desks import Desk, Later, returning
+from tests.support.fakes.secrets import CANARY
 
 OFFER = Offer("CLAUDE.md", (OfferedFile("CLAUDE.md", b"theirs\n"),))
 

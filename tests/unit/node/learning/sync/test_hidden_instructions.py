@@ -11,7 +11,7 @@ from hive.knowledge.by_hand import Statement
 from node.base.git.command import Git
 from node.learning.sync.export import Exports
 from node.learning.sync.hidden_instructions import hidden_in
-from tests.fakes.learner import open_machine
+from tests.support.fakes.learner import open_machine
 
 
 @pytest.mark.parametrize(

@@ -28,7 +28,7 @@ from node.limits.budgets.stopped_turns import StoppedTurns
 from node.limits.budgets.stored_state import Memory
 from node.limits.pauses import PAUSES
 from node.limits.spend.use import Used
-from tests.fakes.desks import NO_JOURNAL, Desk, Later, returning
+from tests.support.fakes.desks import NO_JOURNAL, Desk, Later, returning
 
 ANA = Subject("claude", "ana", "shop")
 

@@ -24,8 +24,8 @@ from node.limits.spend.feature import SPEND
 from node.sessions.feature import SAY
 from node.tasks.feature import TASKS
 from node.tasks.state.task import WORKED, Key, Task
-from tests.fakes.desk import SPEC
-from tests.fakes.plain_node import open_plain_node
+from tests.support.fakes.desk import SPEC
+from tests.support.fakes.plain_node import open_plain_node
 
 LINE = "limit usd=1 per=day then=pause"
 

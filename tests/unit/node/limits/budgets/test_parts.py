@@ -20,7 +20,7 @@ from node.limits.budgets.polling import Polling
 from node.limits.budgets.questions import described
 from node.limits.pauses import Pauses, store_brakes
 from node.limits.spend.task_meter import TaskWatch
-from tests.fakes.gate import Gate
+from tests.support.fakes.gate import Gate
 
 
 async def test_a_session_goes_on_when_the_last_source_resumes_it_also_after_a_restart(tmp_path: Path):

@@ -19,9 +19,9 @@ from node.limits.checkpoints.checkpoint import Checkpoint, with_denied_calls, wi
 from node.limits.checkpoints.restart import RESTARTS_MAX, Restarts
 from node.limits.checkpoints.service import Checkpoints
 from node.limits.checkpoints.store import CheckpointStore
-from tests.fakes.desks import NO_JOURNAL, Later, returning
-from tests.fakes.secrets import CANARY
-from tests.fakes.transcripts import Claude
+from tests.support.fakes.desks import NO_JOURNAL, Later, returning
+from tests.support.fakes.secrets import CANARY
+from tests.support.fakes.transcripts import Claude
 
 
 class Terminal:

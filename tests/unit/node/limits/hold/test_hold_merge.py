@@ -18,7 +18,7 @@ from node.base.messages.hold import FLEET, MACHINE, PROJECT, ROUND_MAX, SESSION,
 from node.limits.hold.merge import BODY_BYTES_MAX, ENDS_TOLD_MS, PAGES_MAX, Published, agrees, bodies, news
 from node.limits.hold.records import REFRESH_MS, HoldRecords
 from node.tasks.state.holds import ENDED_MAX, SCHEMA, STOP_SCHEMA, hold_on, put_holds, read_holds
-from tests.fakes.machines import Fleet
+from tests.support.fakes.machines import Fleet
 
 
 def hold(number: int, scope: int = FLEET, target: str = "", round_: int = 1) -> Hold:

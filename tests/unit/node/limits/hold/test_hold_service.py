@@ -47,9 +47,9 @@ from node.limits.hold.service import OF_AGENTS_MAX, SOURCE, Holds
 from node.limits.hold.stop import resume_session, stop_all, stop_task
 from node.tasks.requester.agent_limits import process_caller_id
 from node.tasks.state.store import SCHEMA, TaskStore
-from tests.fakes.channels import ALL_MINE
-from tests.fakes.desks import NO_JOURNAL, Desk, Later, returning
-from tests.fakes.secrets import CANARY
+from tests.support.fakes.channels import ALL_MINE
+from tests.support.fakes.desks import NO_JOURNAL, Desk, Later, returning
+from tests.support.fakes.secrets import CANARY
 
 PLAIN = SimpleNamespace(seal=bytes, seal_for_workers=bytes, unseal=lambda body, _: body)
 AGENT = CallingAgent(ProcessKey(1, 1), project="shop")

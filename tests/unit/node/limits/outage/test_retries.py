@@ -19,7 +19,7 @@ from node.sessions.feature import SAY
 from node.sessions.status.hook_state import CLOSED
 from node.terminals.feature import TERMINALS
 from node.terminals.start.feature import START
-from tests.fakes.desks import Desk, returning
+from tests.support.fakes.desks import Desk, returning
 
 BODY = SimpleNamespace(
     agent="claude", session="ana", key=("claude", "ana"), project="shop", status="your_turn", health=(), since_ms=0

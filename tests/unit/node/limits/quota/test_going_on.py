@@ -28,7 +28,7 @@ from node.limits.quota.hand_over import HandOver
 from node.limits.quota.question import WAIT, Successor
 from node.limits.quota.resume import GO_ON, OWN_START_MS, Resumer
 from node.limits.quota.state_file import QuotaFile
-from tests.fakes.desks import Desk, returning
+from tests.support.fakes.desks import Desk, returning
 
 BODY = SimpleNamespace(
     agent="claude",

@@ -20,9 +20,9 @@ from node.limits.quota.readings import QuotaBody, Reading
 from node.limits.quota.state_file import QuotaFile
 from node.limits.quota.tracker import QuotaSettings, QuotaTracker
 from node.tasks.feature import TASKS
-from tests.fakes.overlays import until
-from tests.fakes.plain_node import open_plain_node
 from tests.fuzz.targets.quota import NOW
+from tests.support.fakes.overlays import until
+from tests.support.fakes.plain_node import open_plain_node
 
 
 async def test_a_record_that_arrives_before_its_group_key_brakes_once_the_key_is_there(tmp_path: Path):

@@ -12,9 +12,9 @@ from node.limits.report.absence import DEFAULT_MS, joined, reported, start_ms, u
 from node.limits.report.attendance_file import AttendanceFile
 from node.limits.report.handlers import ReportHandler
 from node.limits.report.items import ItemSources, items_of
-from tests.fakes.desks import Desk, returning
-from tests.fakes.secrets import CANARY
 from tests.fuzz.targets.share import BODY
+from tests.support.fakes.desks import Desk, returning
+from tests.support.fakes.secrets import CANARY
 
 MINUTE, HOUR = 60_000, 3_600_000
 

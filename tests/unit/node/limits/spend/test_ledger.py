@@ -27,7 +27,7 @@ from node.sessions.transcripts.sandbox_home import read_home
 from node.sessions.transcripts.token_usage import SLOT_MS
 from node.sessions.transcripts.transcript_state import TranscriptState
 from node.sessions.watcher import Watcher
-from tests.fakes.transcripts import Claude, Codex, claude_usage, compact
+from tests.support.fakes.transcripts import Claude, Codex, claude_usage, compact
 
 HOUR_MS, DAY_MS = 3_600_000, 86_400_000
 NOON_MS = int(datetime.fromisoformat("2026-11-25T12:00Z").timestamp()) * 1000

@@ -11,8 +11,8 @@ from node.limits.spend.task_meter import TaskWatch
 from node.limits.spend.task_sessions import TaskSessions
 from node.sessions.transcripts.transcript_state import TranscriptState
 from node.tasks.agent.session_row import session_of
-from tests.fakes.secrets import CANARY
-from tests.fakes.worker import open_worker
+from tests.support.fakes.secrets import CANARY
+from tests.support.fakes.worker import open_worker
 
 
 async def test_the_title_and_the_model_of_a_tasks_session_have_no_secret(tmp_path: Path) -> None:

@@ -12,7 +12,7 @@ from trio.testing import wait_all_tasks_blocked
 
 from node.base.agents.formats import sessions_of
 from node.limits.turns.service import Turns
-from tests.fakes.desks import Desk, returning
+from tests.support.fakes.desks import Desk, returning
 
 
 @pytest.mark.parametrize("case", ["free", "limited", "not counted yet", "waits for a yes"])

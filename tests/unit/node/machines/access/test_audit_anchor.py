@@ -10,8 +10,8 @@ from mesh.records.schemas import AboutBody
 from node.machines.access.audit_anchor import AuditAnchor
 from node.machines.access.handlers import AccessHandlers
 from query.access.grant_store import Register
-from tests.fakes.grants import grant, outcome
-from tests.fakes.overlays import founder, open_machine, until
+from tests.support.fakes.grants import grant, outcome
+from tests.support.fakes.overlays import founder, open_machine, until
 
 
 async def test_the_mesh_shows_a_cut_log_and_ends_a_rotated_secret_again(tmp_path):

@@ -34,15 +34,15 @@ from query.access.grant_store import Register
 from query.access.messages import GrantCopies, RevocationBody
 from query.access.publications import Publication
 from query.indexing.project_files import ProjectFiles
-from tests.fakes.bare_node import ADMIN, IDLE, Channel, Fleet, call, replies_to
-from tests.fakes.bare_node import fleet as fleet
-from tests.fakes.channels import FakeNetwork
-from tests.fakes.desk import refused
-from tests.fakes.desks import returning
-from tests.fakes.grants import grant
-from tests.fakes.indexes import write_without_git
-from tests.fakes.meshes import Machine
-from tests.fakes.trees import make_repository
+from tests.support.fakes.bare_node import ADMIN, IDLE, Channel, Fleet, call, replies_to
+from tests.support.fakes.bare_node import fleet as fleet
+from tests.support.fakes.channels import FakeNetwork
+from tests.support.fakes.desk import refused
+from tests.support.fakes.desks import returning
+from tests.support.fakes.grants import grant
+from tests.support.fakes.indexes import write_without_git
+from tests.support.fakes.meshes import Machine
+from tests.support.fakes.trees import make_repository
 
 
 def with_grants(fleet: Fleet, me: Machine | None = None, settings: str = "") -> Any:

@@ -28,7 +28,7 @@ from node.machines.backup.recovery import RestoreRecovery
 from query.access.grant_store import Register
 from query.access.grants import AccessAttempt, Denied, Permit
 from query.access.token import open_untrusted
-from tests.fakes.overlays import Machine, founder, open_machine, until
+from tests.support.fakes.overlays import Machine, founder, open_machine, until
 
 
 @asynccontextmanager

@@ -34,13 +34,13 @@ from node.machines.backup.rights import rights_of
 from node.machines.doctor.accept_loss import accept_loss
 from node.machines.state_files import keep_damaged_state_files
 from query.access.grant_store import Register
-from tests.fakes.bare_node import Fleet, call
-from tests.fakes.bare_node import fleet as fleet
-from tests.fakes.commands import call_here
-from tests.fakes.desk import refused
-from tests.fakes.grants import grant, outcome
-from tests.fakes.secrets import CANARY
-from tests.fakes.trees import write
+from tests.support.fakes.bare_node import Fleet, call
+from tests.support.fakes.bare_node import fleet as fleet
+from tests.support.fakes.commands import call_here
+from tests.support.fakes.desk import refused
+from tests.support.fakes.grants import grant, outcome
+from tests.support.fakes.secrets import CANARY
+from tests.support.fakes.trees import write
 from tests.unit.node.machines.backup.homes import KEY, MANIFEST, back_up, empty, founded, restore, sql
 
 

@@ -8,7 +8,7 @@ import pytest
 
 from mesh.base.errors import Refused
 from node.machines.certificates.certificate import FILE_BYTES_MAX, Claims, load_certificate
-from tests.fakes.phones import Authority
+from tests.support.fakes.phones import Authority
 
 
 def test_a_certificate_with_only_a_wildcard_needs_a_named_host() -> None:

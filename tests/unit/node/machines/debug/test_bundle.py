@@ -12,7 +12,7 @@ from node.base.home.paths import find_home
 from node.machines.debug import collect
 from node.machines.debug.fields import Fields
 from node.machines.debug.templates import Templates
-from tests.fakes.trees import write
+from tests.support.fakes.trees import write
 
 SECRET = "T0PSECRET"
 SOURCE = 'def dial(name):\n    raise OSError(f"the machine {name} was not reached")\n'

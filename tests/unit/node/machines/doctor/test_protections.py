@@ -6,7 +6,7 @@ from pathlib import Path
 
 from node.base.home.paths import find_home
 from node.machines.doctor.protections import rule_warnings
-from tests.fakes.secrets import CANARY
+from tests.support.fakes.secrets import CANARY
 
 
 def test_a_rule_that_may_never_match_is_quoted_without_the_address_of_its_notice(tmp_path: Path) -> None:

@@ -10,7 +10,7 @@ from mesh.replica import former_meshes
 from mesh.replica.former_meshes import FORMER_MAX, FORMER_MS
 from mesh.replica.join_credentials import JoinCredentials, decide_move, finish_move
 from node.machines.membership.change_mesh import MeshMove
-from tests.fakes.overlays import Machine, founder, open_machine, open_two, until
+from tests.support.fakes.overlays import Machine, founder, open_machine, open_two, until
 
 
 async def move(machine: Machine, goods: JoinCredentials) -> int:

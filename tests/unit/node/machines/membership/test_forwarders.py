@@ -9,8 +9,8 @@ import pytest
 from mesh.base.ports import Member
 from node.base.peers.purposes import PURPOSE_INVITES
 from node.machines.membership.forwarders import Forwarders, is_public
-from tests.fakes.channels import FakeNetwork
-from tests.fakes.meshes import NOW
+from tests.support.fakes.channels import FakeNetwork
+from tests.support.fakes.meshes import NOW
 
 
 @pytest.mark.parametrize("address", ["11.0.0.2:9847", "[2e00::2]:9847", "vps.example.org:443", "wss://example.org/a"])

@@ -20,11 +20,11 @@ from node.machines.membership.invites import InviteHandlers
 from node.machines.membership.pair import PairHandlers
 from node.machines.ssh.piped import PipeHandlers
 from node.machines.trust import TrustHandlers
-from tests.fakes.bare_node import Fleet, call
-from tests.fakes.bare_node import fleet as fleet
-from tests.fakes.desk import refused
-from tests.fakes.overlays import founder
 from tests.integration.node.cli.commands.test_invite_and_join import LINK
+from tests.support.fakes.bare_node import Fleet, call
+from tests.support.fakes.bare_node import fleet as fleet
+from tests.support.fakes.desk import refused
+from tests.support.fakes.overlays import founder
 
 
 def handlers_of(node: Any, tasks: int = 0) -> InviteHandlers:

@@ -20,8 +20,8 @@ from mesh.join.short_code import read_code_untrusted, slot_payload, write_code
 from mesh.link.connector import MAY_BE_DENIED
 from mesh.records.invite import BadInvite, InviteBody, write_link
 from node.machines.membership.invites import JOIN_TIMEOUT_S, TRIES_MAX, InviteHandlers
-from tests.fakes.desk import refused
-from tests.fakes.meshes import NOW
+from tests.support.fakes.desk import refused
+from tests.support.fakes.meshes import NOW
 
 KEY = SigningKey(bytes(32))
 CODE = write_code(slot_payload(7, 12_345), long=False)

@@ -24,11 +24,11 @@ from node.machines.membership.promote import PromoteHandlers
 from node.machines.mesh import MESH, _forwards_for
 from node.machines.offline_root import learn_untrusted
 from node.tasks.feature import TASKS
-from tests.fakes.bare_node import ADMIN, DAY_MS, Fleet, call
-from tests.fakes.bare_node import fleet as fleet
-from tests.fakes.desk import refused
-from tests.fakes.meshes import Machine
-from tests.fakes.overlays import founder
+from tests.support.fakes.bare_node import ADMIN, DAY_MS, Fleet, call
+from tests.support.fakes.bare_node import fleet as fleet
+from tests.support.fakes.desk import refused
+from tests.support.fakes.meshes import Machine
+from tests.support.fakes.overlays import founder
 from tests.unit.mesh.records import test_rotation
 
 

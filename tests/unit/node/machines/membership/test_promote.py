@@ -13,8 +13,8 @@ from mesh.base.names import fingerprint_text
 from node.base.operations.call import Call
 from node.base.peers.machine_names import AmbiguousMachine
 from node.machines.membership.promote import PromoteHandlers
-from tests.fakes.desk import refused
-from tests.fakes.meshes import Machine, Mesh
+from tests.support.fakes.desk import refused
+from tests.support.fakes.meshes import Machine, Mesh
 from tests.unit.mesh.records.test_rotation import Turn
 from tests.unit.mesh.replica.test_promotion import Home
 

@@ -10,10 +10,10 @@ import pytest
 from mesh.base.errors import Usage
 from node.machines.membership.unclaimed import UnclaimedWork
 from node.tasks.state.task import WORKED
-from tests.fakes.bare_node import call
-from tests.fakes.desk import open_desk
-from tests.fakes.secrets import CANARY
-from tests.fakes.trees import write
+from tests.support.fakes.bare_node import call
+from tests.support.fakes.desk import open_desk
+from tests.support.fakes.secrets import CANARY
+from tests.support.fakes.trees import write
 
 
 async def test_output_is_copied_into_a_new_folder_only_and_without_links(tmp_path: Path) -> None:

@@ -10,8 +10,8 @@ from mesh.base.errors import Refused
 from node.base.messages.config import CONFIG_MESSAGES, ConfigOrder
 from node.machines.node_handlers import NodeHandlers
 from node.machines.pool.settings import RemoteSettings
-from tests.fakes.bare_node import Channel, Fleet, call, replies_to, trust
-from tests.fakes.bare_node import fleet as fleet
+from tests.support.fakes.bare_node import Channel, Fleet, call, replies_to, trust
+from tests.support.fakes.bare_node import fleet as fleet
 
 
 def served(node: Any) -> RemoteSettings:

@@ -12,8 +12,8 @@ from mesh.discovery.interfaces import LocalAddress
 from node.cli.commands.share.index import start_server
 from node.machines.query_server import feature
 from query.server.address import PublicAddress, write_address
-from tests.fakes.dialogue import Dialogue
-from tests.fakes.dialogue import cli as cli
+from tests.support.fakes.dialogue import Dialogue
+from tests.support.fakes.dialogue import cli as cli
 
 OLD, NEW = "10.0.0.22", "10.0.0.52"
 

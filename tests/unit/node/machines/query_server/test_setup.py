@@ -15,10 +15,10 @@ from node.machines.query_server import setup
 from node.machines.query_server.feature import QUERY_SERVER
 from node.machines.query_server.setup import ServerSetup
 from query.access.grant_store import Register
-from tests.fakes.bare_node import IDLE, Fleet
-from tests.fakes.bare_node import fleet as fleet
-from tests.fakes.desk import refused
-from tests.fakes.desks import returning
+from tests.support.fakes.bare_node import IDLE, Fleet
+from tests.support.fakes.bare_node import fleet as fleet
+from tests.support.fakes.desk import refused
+from tests.support.fakes.desks import returning
 
 
 def setup_of(fleet: Fleet, monkeypatch: pytest.MonkeyPatch, *, starts: bool = True) -> tuple[Any, ServerSetup]:

@@ -11,7 +11,7 @@ from node.base.operations.caller import CallingAgent, ProcessKey
 from node.base.wakeup import Wakeup
 from node.machines.space import ended_sessions
 from node.machines.space.ended_sessions import EndedSessions
-from tests.fakes.bare_node import IDLE
+from tests.support.fakes.bare_node import IDLE
 
 
 async def test_a_workspace_stays_while_its_session_or_a_task_in_it_runs(monkeypatch: Any) -> None:

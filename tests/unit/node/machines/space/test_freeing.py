@@ -21,10 +21,10 @@ from node.machines.space import local
 from node.machines.space.handlers import SpaceHandlers
 from node.machines.space.refs import REFS, PersonsRepository
 from node.tasks.feature import TASKS
-from tests.fakes.bare_node import Fleet, call, listed, replies_to, trust
-from tests.fakes.bare_node import fleet as fleet
-from tests.fakes.channels import FakeNetwork
-from tests.fakes.desk import AGENT, refused
+from tests.support.fakes.bare_node import Fleet, call, listed, replies_to, trust
+from tests.support.fakes.bare_node import fleet as fleet
+from tests.support.fakes.channels import FakeNetwork
+from tests.support.fakes.desk import AGENT, refused
 
 
 class Keeper:

@@ -13,7 +13,7 @@ from mesh.base.errors import Unreachable
 from node.machines.ssh import login
 from node.machines.ssh.login import run_login
 from node.machines.ssh.routes import parse_target
-from tests.fakes.trees import write
+from tests.support.fakes.trees import write
 
 
 async def test_a_login_asks_nothing_and_uses_no_agent_of_another_user(

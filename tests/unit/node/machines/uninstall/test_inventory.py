@@ -16,8 +16,8 @@ from node.machines.uninstall.repositories import REFS, find_traces, search_repos
 from node.machines.uninstall.save import SavedFolder
 from node.machines.upkeep import purge
 from node.machines.upkeep.purge import only_copies, purge_home
-from tests.fakes.desk import refused
-from tests.fakes.trees import git, make_repository, write
+from tests.support.fakes.desk import refused
+from tests.support.fakes.trees import git, make_repository, write
 
 TASK, OTHER = "a" * 26, "b" * 26
 

@@ -22,11 +22,11 @@ from node.machines.update.installation import Installation
 from node.machines.update.package import read_wheel_untrusted
 from node.machines.update.receiver import Receiver, answer_request
 from node.machines.update.sender import Sender
-from tests.fakes.bare_node import Fleet, call, replies_to, trust
-from tests.fakes.bare_node import fleet as fleet
-from tests.fakes.desk import refused
-from tests.fakes.meshes import Machine
-from tests.fakes.trees import write
+from tests.support.fakes.bare_node import Fleet, call, replies_to, trust
+from tests.support.fakes.bare_node import fleet as fleet
+from tests.support.fakes.desk import refused
+from tests.support.fakes.meshes import Machine
+from tests.support.fakes.trees import write
 
 
 def wheel_of(code: str = "", version: str = "99.0.0") -> bytes:

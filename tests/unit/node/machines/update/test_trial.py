@@ -14,7 +14,7 @@ import pytest
 from node.base.home.lock import make_home
 from node.base.home.paths import find_home
 from node.machines.update import restart, trial
-from tests.fakes.commands import call_here
+from tests.support.fakes.commands import call_here
 
 
 @pytest.mark.parametrize(

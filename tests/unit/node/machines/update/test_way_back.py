@@ -21,8 +21,8 @@ from node.base.operations.call import Call
 from node.base.storage.restore_mark import RestoreMarkFile
 from node.machines.update import databases, dependencies, feature, trial
 from node.machines.update.installation import Installation
-from tests.fakes.desk import refused
-from tests.fakes.trees import write
+from tests.support.fakes.desk import refused
+from tests.support.fakes.trees import write
 
 
 @pytest.mark.parametrize("failure", ["", "it crashed"])

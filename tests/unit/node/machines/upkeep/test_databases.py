@@ -15,8 +15,8 @@ from mesh.base.db import COPY_KEPT_S, Database
 from mesh.base.errors import Damaged
 from node.base.home.paths import Home, find_home
 from node.machines.upkeep.databases import STDERR_BYTES_MAX, Upkeep, delete_old_copies
-from tests.fakes.commands import ROOT
-from tests.fakes.damage import DAMAGE
+from tests.support.fakes.commands import ROOT
+from tests.support.fakes.damage import DAMAGE
 
 SCHEMA = ("CREATE TABLE t(v)",)
 FILL = (

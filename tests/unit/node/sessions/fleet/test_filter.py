@@ -11,7 +11,7 @@ from mesh.base.clock import rfc3339
 from node.cli.commands.fleet import command as fleet
 from node.sessions.callers import project_of_sessions
 from node.sessions.fleet.filter import FOCUSES, FleetFilter, names_and_status
-from tests.fakes.answers import SESSION
+from tests.support.fakes.answers import SESSION
 
 NOW_MS, HOUR_MS = 1_800_000_000_000, 3_600_000
 

@@ -8,7 +8,7 @@ import trio
 
 from mesh.records.kinds import DAY_MS, LAST_LOOK
 from node.sessions.fleet.last_look import LastLook
-from tests.fakes.overlays import Clock, founder, open_machine, open_two, until
+from tests.support.fakes.overlays import Clock, founder, open_machine, open_two, until
 
 
 async def test_a_look_is_stored_on_the_other_machines_of_the_owner(tmp_path: Path):

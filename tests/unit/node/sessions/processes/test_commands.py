@@ -16,7 +16,7 @@ from node.sessions.processes import commands, family
 from node.sessions.processes.commands import TASK_MARK, Command, SessionCalls, find_commands, is_surely_own
 from node.sessions.processes.family import ProcessFamily
 from node.sessions.status.hook_state import HookCall
-from tests.fakes.secrets import CANARY
+from tests.support.fakes.secrets import CANARY
 
 AGENT = ProcessKey(1, 1)
 CODEX = SessionCalls("codex", AGENT, {"own"}, [HookCall("c", "bash", "make test", 100)], 0)

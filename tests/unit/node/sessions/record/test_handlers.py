@@ -23,9 +23,9 @@ from node.base.peers.serving import Handler, serve
 from node.sessions.conversations import Conversations, Source
 from node.sessions.record.handlers import ConversationHandlers
 from node.sessions.record.remote import ask
-from tests.fakes.channels import ALL_MINE, FakeChannels, FakeNetwork
-from tests.fakes.secrets import CANARY
-from tests.fakes.terminals import LAPTOP, MINI, arriving, returning
+from tests.support.fakes.channels import ALL_MINE, FakeChannels, FakeNetwork
+from tests.support.fakes.secrets import CANARY
+from tests.support.fakes.terminals import LAPTOP, MINI, arriving, returning
 
 TYPED = f"run PGPASSWORD={CANARY} psql"
 NEWER = Registry({399: StillReading}).encode(StillReading())

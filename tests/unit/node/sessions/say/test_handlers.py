@@ -12,8 +12,8 @@ from node.base.operations.call import Call
 from node.base.peers.purposes import ONLY_FOR, PURPOSE_SAY
 from node.base.peers.serving import Handler, serve
 from node.sessions.say.handlers import SayHandlers
-from tests.fakes.channels import ALL_MINE, FakeNetwork
-from tests.fakes.terminals import LAPTOP, MINI, arriving
+from tests.support.fakes.channels import ALL_MINE, FakeNetwork
+from tests.support.fakes.terminals import LAPTOP, MINI, arriving
 
 SAY = Call("", {"node": "laptop", "agent": "claude", "session": "s", "text": "go"})
 

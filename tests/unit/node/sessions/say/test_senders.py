@@ -21,9 +21,9 @@ from node.sessions.say import store
 from node.sessions.say.delivery import LABEL
 from node.sessions.say.handlers import SayHandlers, open_say
 from node.sessions.say.typed import BY_MOD, TYPED, Typing
-from tests.fakes.channels import FakeNetwork
-from tests.fakes.secrets import CANARY
-from tests.fakes.terminals import BOX, LAPTOP, MINI, cause_of
+from tests.support.fakes.channels import FakeNetwork
+from tests.support.fakes.secrets import CANARY
+from tests.support.fakes.terminals import BOX, LAPTOP, MINI, cause_of
 from tests.unit.node.sessions.say.test_delivery import EVENT, LISTENING, NO_TYPIST, PERSON, Machine
 
 PHONE = {"sender": LAPTOP.node, "phone": wire.DIRECT_PHONE, "full_control": True}

@@ -16,8 +16,8 @@ from node.sessions.share import grant_records, table
 from node.sessions.share.grant_records import grant_of, unseal_names
 from query.access.grant_store import Register
 from query.access.messages import EXPIRES_S_MAX, PER_DAY_MAX, RATE_PER_MIN_MAX, GrantBody
-from tests.fakes.overlays import founder, open_machine, open_two, until
 from tests.fuzz.targets.share import SENDER as BEN
+from tests.support.fakes.overlays import founder, open_machine, open_two, until
 from tests.unit.node.sessions.share.test_table import table_of
 
 

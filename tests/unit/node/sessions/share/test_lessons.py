@@ -24,9 +24,9 @@ from mesh.replica import store
 from node.sessions.share import table
 from node.sessions.share.lessons import LessonSharing
 from node.sessions.share.table import HIDDEN, LESSONS, ShareTable, lesson_entry
-from tests.fakes.meshes import NOW, Mesh
-from tests.fakes.replicas import Node
-from tests.fakes.secrets import SHAPES
+from tests.support.fakes.meshes import NOW, Mesh
+from tests.support.fakes.replicas import Node
+from tests.support.fakes.secrets import SHAPES
 
 MAKE = Unit(
     "project:canary",

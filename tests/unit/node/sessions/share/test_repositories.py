@@ -24,9 +24,9 @@ from node.sessions.share.levels import shared_sessions
 from node.sessions.share.projects import Projects
 from node.sessions.share.server import ShareServer
 from node.sessions.share.table import Share
-from tests.fakes.records import FakeMesh
-from tests.fakes.terminals import AGENT, DESK, MINI, arriving, cause_of
 from tests.fuzz.targets.share import BODY
+from tests.support.fakes.records import FakeMesh
+from tests.support.fakes.terminals import AGENT, DESK, MINI, arriving, cause_of
 
 SHARE = Share(bytes(21), "shop", DESK.owner, "ben", "detail", 0, repository="r1")
 OWN, NAMESAKE = (replace(BODY, repository=identity) for identity in ("r1", "r2"))

@@ -31,9 +31,9 @@ from node.base.peers.serving import listen, serve
 from node.sessions.share.client import LIST_AGAIN_S, LIST_S, ShareClient
 from node.sessions.share.handlers import ShareHandlers
 from node.sessions.share.server import OPEN_MAX, QUESTIONS_BURST, ShareServer
-from tests.fakes.channels import FakeNetwork
-from tests.fakes.records import FakeMesh
 from tests.fuzz.targets.share import ANSWER, BODY
+from tests.support.fakes.channels import FakeNetwork
+from tests.support.fakes.records import FakeMesh
 
 QUESTION = AskIndex("shop", "why?", 5)
 ROW, DONE, WATCH = map(SHARE_MESSAGES.encode, (SharedSession("cost", encode(BODY)), Done(), AskSessions(True)))

@@ -12,8 +12,8 @@ from mesh.records.kinds import DAY_MS, GRANT, GRANT_REVOCATION
 from mesh.records.schemas import AboutBody
 from node.sessions.share import table
 from node.sessions.share.table import ShareTable
-from tests.fakes.overlays import Clock, founder, open_machine, open_two, until
 from tests.fuzz.targets.share import SENDER as BEN
+from tests.support.fakes.overlays import Clock, founder, open_machine, open_two, until
 
 
 def table_of(machine) -> ShareTable:

@@ -14,7 +14,7 @@ from node.hooks.gate.decide import _by_rules
 from node.limits.checkpoints.checkpoint import Checkpoint, hand_over_prompt, restart_prompt
 from node.sessions.conversations import Conversations
 from node.sessions.transcripts.stored_text import title_of
-from tests.fakes.transcripts import Claude, Codex
+from tests.support.fakes.transcripts import Claude, Codex
 from tests.unit.node.sessions.show.test_turns import conversations, turns_of
 
 __all__ = ["conversations"]

@@ -8,7 +8,7 @@ from node.sessions.conversations import Conversations
 from node.sessions.show import detail
 from node.sessions.transcripts import store
 from node.sessions.watcher import Watcher
-from tests.fakes.transcripts import START_MS, Claude, Codex, claude_usage
+from tests.support.fakes.transcripts import START_MS, Claude, Codex, claude_usage
 
 CANARY = "hunter2-and-more"
 

@@ -36,8 +36,8 @@ from node.sessions.show import hook_rows
 from node.sessions.show.turns import GAP, last_highlights, last_parts, turns_json, whole_output
 from node.sessions.transcripts import store
 from node.sessions.watcher import Watcher
-from tests.fakes.transcripts import Claude
-from tests.homes import AGENTS, recorded
+from tests.support.fakes.transcripts import Claude
+from tests.support.homes import AGENTS, recorded
 
 TOKEN = "ghp_" + "a1B2c3D4e5F6" * 3
 EDIT = {"file_path": "a.py", "old_string": "x = 1", "new_string": "x = 2"}

@@ -29,9 +29,9 @@ from node.sessions.transcripts import store
 from node.sessions.transcripts.activity import CALLS_MAX, MINUTES_MAX
 from node.sessions.transcripts.transcript_state import STATE_BYTES_MAX, TranscriptState
 from node.sessions.watcher import Watcher
-from tests.fakes import symptoms
-from tests.fakes.symptoms import SCRIPTS, Work
-from tests.fakes.transcripts import START_MS, Claude, claude_usage
+from tests.support.fakes import symptoms
+from tests.support.fakes.symptoms import SCRIPTS, Work
+from tests.support.fakes.transcripts import START_MS, Claude, claude_usage
 from tests.unit.node.sessions.status import test_fold
 from tests.unit.node.sessions.status.test_summary import FACTS
 

@@ -8,7 +8,7 @@ from node.base.agents.claude import transcript as claude
 from node.sessions.status.fold import Evidence, fold
 from node.sessions.status.status_rules import SETTLE_MS, STATUSES, STUCK_MS, UNKNOWN_MS, Life
 from node.sessions.transcripts.transcript_state import Quota, TranscriptReducer, TranscriptState
-from tests.fakes.transcripts import Claude
+from tests.support.fakes.transcripts import Claude
 
 ALIVE = Life("alive")
 

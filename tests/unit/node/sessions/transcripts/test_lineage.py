@@ -5,7 +5,7 @@ from __future__ import annotations
 from pathlib import Path
 
 from node.sessions.transcripts.lineage import Inherited, Lineage, read_lineage
-from tests.fakes.transcripts import START_MS, Codex, compact, fake_uuid, stamp
+from tests.support.fakes.transcripts import START_MS, Codex, compact, fake_uuid, stamp
 
 
 def prompt_line(own: str, parent: str, second: int) -> str:

@@ -9,8 +9,8 @@ from node.base.agents.transcript import LINE_BYTES_MAX
 from node.sessions.transcripts import reader as reading
 from node.sessions.transcripts.reader import TranscriptFile, read_new
 from node.sessions.transcripts.workspace import read_place
-from tests.fakes.secrets import SHAPES
-from tests.fakes.transcripts import Claude, Codex, claude_usage, stamp
+from tests.support.fakes.secrets import SHAPES
+from tests.support.fakes.transcripts import Claude, Codex, claude_usage, stamp
 
 BUDGET = 64 << 20
 

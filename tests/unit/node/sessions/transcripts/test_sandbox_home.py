@@ -8,9 +8,9 @@ from node.base.agents.registry import get_agent
 from node.sessions.transcripts.confined import FILE_BYTES_MAX
 from node.sessions.transcripts.reader import last_rows
 from node.sessions.transcripts.sandbox_home import read_home
-from tests.contract.test_agent_sessions import TIDY
-from tests.fakes.transcripts import Claude
-from tests.homes import AGENTS, recorded
+from tests.integration.node.sessions.test_agent_contract import TIDY
+from tests.support.fakes.transcripts import Claude
+from tests.support.homes import AGENTS, recorded
 
 
 @pytest.mark.parametrize("agent", AGENTS)

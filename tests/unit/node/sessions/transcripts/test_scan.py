@@ -10,7 +10,7 @@ from mesh.base.clock import Now
 from node.base.system.inotify import FolderWatches
 from node.sessions.transcripts import scan as survey
 from node.sessions.transcripts.scan import TranscriptScan, roots
-from tests.fakes.transcripts import START_MS, Claude, Codex
+from tests.support.fakes.transcripts import START_MS, Claude, Codex
 
 linux = pytest.mark.skipif(sys.platform != "linux", reason="inotify is Linux's")
 

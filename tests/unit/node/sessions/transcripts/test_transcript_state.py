@@ -17,7 +17,7 @@ from node.sessions.transcripts.transcript_state import (
     TranscriptReducer,
     TranscriptState,
 )
-from tests.fakes.transcripts import START_MS, STEP_MS, Claude, Codex, claude_usage
+from tests.support.fakes.transcripts import START_MS, STEP_MS, Claude, Codex, claude_usage
 
 TOKEN = "ghp_" + "a1B2c3D4e5F6" * 3
 

@@ -19,8 +19,8 @@ from node.sessions.transcripts import failures_and_corrections as observations
 from node.sessions.transcripts import lineage, store
 from node.sessions.transcripts.failures_and_corrections import NOTE_TOOL, Origin, Stored
 from node.sessions.transcripts.sandbox_home import read_home
-from tests.fakes.secrets import CANARY, SHAPES
-from tests.fakes.transcripts import Claude
+from tests.support.fakes.secrets import CANARY, SHAPES
+from tests.support.fakes.transcripts import Claude
 
 
 def test_a_hooks_texts_are_kept_without_secrets():

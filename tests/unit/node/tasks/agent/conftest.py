@@ -5,7 +5,7 @@ from pathlib import Path
 
 import pytest
 
-from tests.fakes.worker import Worker, open_worker
+from tests.support.fakes.worker import Worker, open_worker
 
 
 @pytest.fixture

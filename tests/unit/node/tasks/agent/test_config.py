@@ -18,7 +18,7 @@ from node.base.messages.agent_config import INSTRUCTIONS_BYTES_MAX, AgentConfig,
 from node.tasks.agent.config import _config_in_tree, read_config_untrusted
 from node.tasks.agent.config_files import ProjectFiles
 from node.tasks.requester.agent_config import left_out_line
-from tests.fakes.checkouts import write
+from tests.support.fakes.checkouts import write
 
 
 def _collect(

@@ -13,7 +13,7 @@ from node.base.config.policy_rules import TaskCaps
 from node.base.messages.agents import AgentSpec
 from node.tasks.agent.monitor import enforce_budget
 from node.tasks.executor.output_log import STDOUT, LogWriter
-from tests.fakes.worker import Worker
+from tests.support.fakes.worker import Worker
 
 
 @pytest.mark.parametrize(("asked", "granted", "is_ended"), [(1, 0, True), (900, 1, True), (900, 0, False)])

@@ -10,7 +10,7 @@ from node.base.agents.task_events import AgentFinished, AgentText, AgentWarning,
 from node.base.messages.agents import MESSAGE_BYTES_MAX, AgentReport
 from node.tasks.agent.monitor import AgentAccount
 from node.tasks.executor.credential_proxy import COST_LIMIT_REACHED
-from tests.fakes.secrets import CANARY
+from tests.support.fakes.secrets import CANARY
 
 
 def over(

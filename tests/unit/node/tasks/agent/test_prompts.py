@@ -16,9 +16,9 @@ from node.tasks.agent import prompts
 from node.tasks.agent.given_login import record_login
 from node.tasks.agent.prompt_format import QUESTION_BYTES_MAX
 from node.tasks.state.task import Task
-from tests.fakes.machines import Machine
-from tests.fakes.trees import write
-from tests.fakes.worker import Worker, files_in
+from tests.support.fakes.machines import Machine
+from tests.support.fakes.trees import write
+from tests.support.fakes.worker import Worker, files_in
 
 CLAUDE = AgentSpec("claude", "fix it")
 

@@ -30,8 +30,8 @@ from node.tasks.agent.denied_files import record_denied_files
 from node.tasks.agent.setup import AgentSetup, check_agent, prepare_agent
 from node.tasks.agent.task_gate import GATE, build_task_gate, can_run_code, has_tools
 from node.tasks.state.task import Task
-from tests.fakes.trees import write
-from tests.fakes.worker import Worker, files_in
+from tests.support.fakes.trees import write
+from tests.support.fakes.worker import Worker, files_in
 
 CLAUDE, GEMINI = AgentSpec("claude", "fix it"), AgentSpec("gemini", "fix it")
 KEY = "sk-ant-api03-canary-canary-canary"

@@ -7,8 +7,8 @@ from pathlib import Path
 from node.base.git.command import Git
 from node.base.git.repository import find_repository
 from node.tasks.apply.commits import staged_tree
-from tests.fakes.desk import refused
-from tests.fakes.trees import ENVIRON, git, make_repository
+from tests.support.fakes.desk import refused
+from tests.support.fakes.trees import ENVIRON, git, make_repository
 
 
 async def test_an_index_is_not_read_while_another_git_has_locked_it(tmp_path: Path):

@@ -20,9 +20,9 @@ from node.tasks.requester import receive_files as receiving
 from node.tasks.requester.receive_files import receive_files
 from node.tasks.result_handlers import EditGate, apply_artifacts
 from node.undo.store import list_copies
-from tests.fakes.desk import AGENT, SPEC, Desk, call, open_desk, refused
-from tests.fakes.recorded_calls import Project, texts
-from tests.fakes.trees import write
+from tests.support.fakes.desk import AGENT, SPEC, Desk, call, open_desk, refused
+from tests.support.fakes.recorded_calls import Project, texts
+from tests.support.fakes.trees import write
 
 
 def file(path: str, *, is_newer: bool = False, age_ms: int = 0) -> list[object]:

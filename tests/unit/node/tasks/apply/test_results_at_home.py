@@ -27,10 +27,10 @@ from node.tasks.state.result import TaskResult
 from node.tasks.state.task import Task, TerminalState
 from node.terminals.fetch_changes import _give_up_result
 from node.undo.store import list_copies
-from tests.fakes.desk import AGENT, Desk, call, commit, open_desk, refused
-from tests.fakes.recorded_calls import Project, being_written, texts
-from tests.fakes.secrets import CANARY
-from tests.fakes.trees import git, make_repository, write
+from tests.support.fakes.desk import AGENT, Desk, call, commit, open_desk, refused
+from tests.support.fakes.recorded_calls import Project, being_written, texts
+from tests.support.fakes.secrets import CANARY
+from tests.support.fakes.trees import git, make_repository, write
 
 
 @pytest.fixture(autouse=True)

@@ -21,7 +21,7 @@ from node.tasks.cluster_handlers import ClusterHandlers
 from node.tasks.launcher.bwrap import Sandbox
 from node.tasks.state.clusters import sandbox_fields
 from node.tasks.state.task import WORKED
-from tests.fakes.desk import Desk, call, open_desk, refused
+from tests.support.fakes.desk import Desk, call, open_desk, refused
 
 
 class Site:

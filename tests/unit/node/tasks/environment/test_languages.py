@@ -7,7 +7,7 @@ from pathlib import Path
 import pytest
 
 from node.tasks.environment.languages import usable_programs
-from tests.fakes.trees import write
+from tests.support.fakes.trees import write
 
 
 @pytest.mark.parametrize(

@@ -9,7 +9,7 @@ import pytest
 
 from node.base.system.files import opened_folder
 from node.tasks.environment.local_packages import ChangedTree, StalePackage, find_stale
-from tests.fakes.trees import write
+from tests.support.fakes.trees import write
 
 SOURCES = {"package.json": json.dumps({"dependencies": {"tax": "file:libs/tax"}}), "libs/tax/a.js": "", "app.js": ""}
 OF_NPM = {"node_modules/tax": {"resolved": "file:libs/tax"}, "node_modules/dep": {"resolved": "https://example.org"}}

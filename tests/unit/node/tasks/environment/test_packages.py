@@ -12,7 +12,7 @@ from node.base.messages.auto_setup import Install
 from node.base.system.files import opened_folder
 from node.tasks.environment.packages import Installed, Package, Packages, pack, unpack_packages_untrusted
 from node.tasks.requester.receive_packages import compare_packages
-from tests.fakes.trees import write
+from tests.support.fakes.trees import write
 
 
 def listed(top: Path, tool: str) -> Packages:

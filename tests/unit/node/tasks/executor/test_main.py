@@ -18,7 +18,7 @@ from node.tasks.executor import limits, process_tree
 from node.tasks.executor.job import JobSpec, JobStep, packed
 from node.tasks.executor.main import Executor
 from node.tasks.launcher.executor_handle import ExitStatus, prepare_folder, read_exit
-from tests.fakes.worker import files_in
+from tests.support.fakes.worker import files_in
 
 ENV = {"PATH": "/usr/bin:/bin"}
 SLOW = "exec sleep 5"

@@ -22,7 +22,7 @@ from node.tasks.several.dispatcher import _Dispatcher
 from node.tasks.state.events import OfferRefused, WithdrawAsked, WorkerReported
 from node.tasks.state.state_machine import apply_worker_event
 from node.tasks.state.task import WITHDRAWN, WORKED, AnyMachine, Task
-from tests.fakes.desk import AGENT, Desk, call, open_desk, refused
+from tests.support.fakes.desk import AGENT, Desk, call, open_desk, refused
 
 IDLE = TASK_MESSAGES.encode(Capacity("allow", "", slots=2))
 ANY = AnyMachine()

@@ -32,8 +32,8 @@ from node.tasks.several.watch import _repeated
 from node.tasks.state.repository_identity import with_identity
 from node.tasks.state.result import TaskResult
 from node.tasks.state.task import WORKED, NotSent
-from tests.fakes.desk import AGENT, SPEC, call, open_desk, refused
-from tests.fakes.trees import make_repository, write
+from tests.support.fakes.desk import AGENT, SPEC, call, open_desk, refused
+from tests.support.fakes.trees import make_repository, write
 
 
 async def test_an_agent_starts_nothing_that_it_may_not_do_itself(tmp_path):

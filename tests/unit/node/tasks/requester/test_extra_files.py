@@ -11,8 +11,8 @@ from mesh.base.errors import Refused
 from node.tasks.requester import extra_files
 from node.tasks.requester.extra_listing import Listing
 from node.tasks.requester.extra_store import _read
-from tests.fakes.desk import open_desk
-from tests.fakes.trees import make_repository, write
+from tests.support.fakes.desk import open_desk
+from tests.support.fakes.trees import make_repository, write
 
 
 async def test_no_task_is_sent_from_a_damaged_copy_that_another_task_still_uses(tmp_path):

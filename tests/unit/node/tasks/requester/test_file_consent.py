@@ -24,10 +24,10 @@ from node.tasks.requester.file_rule import has_yes
 from node.tasks.requester.request import RunRequest
 from node.tasks.several.dispatcher import Series
 from node.tasks.state.task import Task
-from tests.fakes.clone_answer import answer_clone
-from tests.fakes.desk import Desk, call, open_desk, refused
-from tests.fakes.private_project import CANARY, make_private
-from tests.fakes.trees import git, make_repository, write
+from tests.support.fakes.clone_answer import answer_clone
+from tests.support.fakes.desk import Desk, call, open_desk, refused
+from tests.support.fakes.private_project import CANARY, make_private
+from tests.support.fakes.trees import git, make_repository, write
 from tests.unit.node.tasks.requester.test_sent_files import IGNORE, SECRET, sent
 from tests.unit.node.tasks.test_file_rule import MACHINES
 

@@ -8,7 +8,7 @@ from pathlib import Path
 import pytest
 
 from node.tasks.requester.place import way_to_make_folder
-from tests.fakes.trees import write
+from tests.support.fakes.trees import write
 from tests.unit.node.tasks.state.test_state_machine import QUEUED
 
 RUN = ("hivemesh", "run", "mini")

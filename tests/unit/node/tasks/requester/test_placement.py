@@ -21,7 +21,7 @@ from node.tasks.requester.placement import (
     read_requirements,
     request_capacity,
 )
-from tests.fakes.desk import open_desk
+from tests.support.fakes.desk import open_desk
 
 TOLD = st.builds(
     Capacity,

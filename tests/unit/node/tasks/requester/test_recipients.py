@@ -24,9 +24,9 @@ from node.tasks.feature import _refuse_waiting
 from node.tasks.requester.clone_answer import changing_answer
 from node.tasks.requester.mover import TaskMover
 from node.tasks.requester.recipients import NOT_TRUSTED, may_receive, require_recipient
-from tests.fakes.desk import SPEC, Desk, open_desk, refused
-from tests.fakes.desks import returning
-from tests.fakes.trees import make_repository
+from tests.support.fakes.desk import SPEC, Desk, open_desk, refused
+from tests.support.fakes.desks import returning
+from tests.support.fakes.trees import make_repository
 from tests.unit.node.tasks.requester.test_at_most_once import ANY, IDLE
 from tests.unit.node.tasks.test_policy import member
 

@@ -8,7 +8,7 @@ from mesh.base.errors import Refused
 from node.base.messages.agents import AgentReport, AgentSpec
 from node.tasks.requester.resume import FollowUp
 from node.tasks.state.result import TaskResult
-from tests.fakes.desk import open_desk
+from tests.support.fakes.desk import open_desk
 
 
 @pytest.mark.parametrize(

@@ -22,8 +22,8 @@ from node.tasks.requester.import_result import import_result, import_with_artifa
 from node.tasks.requester.receive_output import ResultDownload
 from node.tasks.requester.shared_channel import _Shared
 from node.tasks.state.result import BadResult, ImportedResult, read_result_head_untrusted
-from tests.fakes.desk import Desk, commit, open_desk, refused
-from tests.fakes.trees import ENVIRON, git, make_repository, write
+from tests.support.fakes.desk import Desk, commit, open_desk, refused
+from tests.support.fakes.trees import ENVIRON, git, make_repository, write
 
 
 async def imported(desk: Desk, top: Path, sent: str, tip: str, *known: str) -> ImportedResult:

@@ -8,7 +8,7 @@ from mesh.base.errors import PeerFault
 from node.base.messages.tasks import TASK_MESSAGES, TaskUnknown
 from node.tasks.requester.send_env import send_env
 from node.tasks.state.task import Task
-from tests.fakes.desk import open_desk
+from tests.support.fakes.desk import open_desk
 
 
 async def test_a_task_is_not_offered_after_an_invalid_answer_about_its_variables(tmp_path):

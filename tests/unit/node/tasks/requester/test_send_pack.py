@@ -12,9 +12,9 @@ from mesh.base.errors import Refused
 from node.base.messages.transfer import WantPack
 from node.tasks.requester.send_pack import PackSender
 from node.tasks.state.task import Task
-from tests.fakes.bare_node import Channel
-from tests.fakes.desk import Desk, open_desk
-from tests.fakes.trees import make_repository, write
+from tests.support.fakes.bare_node import Channel
+from tests.support.fakes.desk import Desk, open_desk
+from tests.support.fakes.trees import make_repository, write
 
 
 @pytest.fixture

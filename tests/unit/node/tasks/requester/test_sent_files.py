@@ -39,9 +39,9 @@ from node.tasks.state.clone_tables import Deletion, add_deletions, pending_delet
 from node.tasks.state.ignored_files import find_ignored
 from node.tasks.state.result import TaskResult
 from node.tasks.state.task import Task
-from tests.fakes.clone_answer import answer_clone
-from tests.fakes.desk import AGENT, Desk, call, open_desk, refused
-from tests.fakes.trees import ENVIRON, git, make_repository, write
+from tests.support.fakes.clone_answer import answer_clone
+from tests.support.fakes.desk import AGENT, Desk, call, open_desk, refused
+from tests.support.fakes.trees import ENVIRON, git, make_repository, write
 from tests.unit.node.tasks.test_policy import member
 
 IGNORE = {".gitignore": ".env\ndata/\nlocal/\ndist/\n"}

@@ -5,8 +5,8 @@ from __future__ import annotations
 from pathlib import Path
 
 from node.tasks.requester.request import RunRequest
-from tests.fakes.desk import open_desk, refused
-from tests.fakes.trees import make_repository
+from tests.support.fakes.desk import open_desk, refused
+from tests.support.fakes.trees import make_repository
 
 
 async def test_a_task_is_not_continued_with_the_files_of_another_repository(tmp_path):

@@ -11,9 +11,9 @@ from node.tasks.space.declined import drop_here
 from node.tasks.worker.in_place import InPlace, state_of, write_in_place
 from node.tasks.worker.siblings import EXTRA
 from node.tasks.worker.workspace.state import WorkspaceState
-from tests.fakes.desk import Desk, open_desk
-from tests.fakes.recorded_calls import texts
-from tests.fakes.trees import write
+from tests.support.fakes.desk import Desk, open_desk
+from tests.support.fakes.recorded_calls import texts
+from tests.support.fakes.trees import write
 
 SENT = {".env": "sent", "data/rows.csv": "sent"}
 

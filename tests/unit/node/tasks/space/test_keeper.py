@@ -16,8 +16,8 @@ from node.tasks.state.result import TaskResult
 from node.tasks.state.task import WORKED
 from node.undo.output_copies import adopt
 from node.undo.store import list_copies
-from tests.fakes.desk import open_desk
-from tests.fakes.trees import write
+from tests.support.fakes.desk import open_desk
+from tests.support.fakes.trees import write
 
 
 async def test_only_the_log_of_an_own_ended_task_counts_as_a_mere_log(tmp_path):

@@ -8,7 +8,7 @@ from pathlib import Path
 import pytest
 
 from node.tasks.state.builds import last_writes
-from tests.fakes.trees import write
+from tests.support.fakes.trees import write
 
 
 @pytest.mark.parametrize("target", ["outside", "outside/new"])

@@ -8,7 +8,7 @@ import pytest
 
 from node.tasks.state import ignored_files
 from node.tasks.state.ignored_files import find_ignored
-from tests.fakes.trees import write
+from tests.support.fakes.trees import write
 
 
 def test_a_link_named_like_output_does_not_count_for_the_size_of_a_folder(

@@ -12,9 +12,9 @@ from mesh.base.errors import MeshError
 from node.base.home.paths import find_home
 from node.migrations.refs import take_over_refs
 from node.tasks.state.ref_store import open_store, tidy_stores
-from tests.fakes.job_lines import make_context
-from tests.fakes.ref_stores import store_of, stored_refs
-from tests.fakes.trees import git, make_repository, write
+from tests.support.fakes.job_lines import make_context
+from tests.support.fakes.ref_stores import store_of, stored_refs
+from tests.support.fakes.trees import git, make_repository, write
 
 REF = "refs/hivemesh/result"
 

@@ -20,7 +20,7 @@ from node.tasks.state.holds import put_holds
 from node.tasks.state.start_conditions import NODE_STARTING, UNREADABLE, StartConditions, Wait, wait_for_hold
 from node.tasks.state.store import SCHEMA, TaskStore
 from node.tasks.state.task import WORKED, Key, Task
-from tests.fakes.machines import FAST, Fleet
+from tests.support.fakes.machines import FAST, Fleet
 
 HOLD = Hold(bytes(8), 1, FLEET, "", "secret plans", "laptop", 1)
 TASK = Task(

@@ -30,9 +30,9 @@ from node.tasks.step.directions import serve_directions
 from node.tasks.step.read_only import restrict
 from node.tasks.step.report import read_report_file
 from node.tasks.step.tool_call_budget import watch_step
-from tests.fakes.desk import SPEC, open_desk
-from tests.fakes.recorded_calls import texts
-from tests.fakes.trees import write
+from tests.support.fakes.desk import SPEC, open_desk
+from tests.support.fakes.recorded_calls import texts
+from tests.support.fakes.trees import write
 
 STEP = replace(SPEC, tree="a" * 40, repository=bytes(16), step=StepSpec("job1"))
 AGENT = AgentSpec("claude", "go")

@@ -14,8 +14,8 @@ from node.base.messages.tasks import AnswerBody, AnswerRecord
 from node.inbox.check_answer import ALLOW
 from node.tasks.state.task import Task
 from node.tasks.worker.approvals import lapsed_right
-from tests.fakes.machines import Machine
-from tests.fakes.worker import Worker
+from tests.support.fakes.machines import Machine
+from tests.support.fakes.worker import Worker
 
 REQUEST = b"r" * 16
 

@@ -17,8 +17,8 @@ from node.base.system.files import opened_folder
 from node.tasks.state.task import Task
 from node.tasks.worker.extra_files import _set_time, place_extra_files
 from node.tasks.worker.siblings import EXTRA, check_siblings, spread_siblings
-from tests.fakes.trees import write
-from tests.fakes.worker import Worker, files_in, write_commit
+from tests.support.fakes.trees import write
+from tests.support.fakes.worker import Worker, files_in, write_commit
 
 SHOP = {".gitignore": "out/\n"}
 WARM = WorkspaceSpec(b"w" * 16)

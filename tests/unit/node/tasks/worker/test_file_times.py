@@ -8,7 +8,7 @@ from pathlib import Path
 import pytest
 
 from node.tasks.worker.file_times import set_source_times
-from tests.fakes.trees import write
+from tests.support.fakes.trees import write
 
 
 def test_a_file_that_has_just_become_a_link_passes_no_time_to_its_target(

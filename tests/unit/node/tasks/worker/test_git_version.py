@@ -7,7 +7,7 @@ from pathlib import Path
 import pytest
 
 from node.tasks.worker.git_version import has_git_version
-from tests.fakes.trees import write
+from tests.support.fakes.trees import write
 
 
 @pytest.mark.parametrize(("tool", "is_from_git"), [("setuptools-scm", True), ("setuptools", False)])

@@ -25,8 +25,8 @@ from node.tasks.worker import access
 from node.tasks.worker.job import build_job_spec, start_folder
 from node.tasks.worker.sandbox_hints import could_run_as_me, hidden_note
 from node.tasks.worker.setup_cache import SetupState
-from tests.fakes.trees import write
-from tests.fakes.worker import SEATBELT, Worker
+from tests.support.fakes.trees import write
+from tests.support.fakes.worker import SEATBELT, Worker
 
 SCRIPT = SetupState(None, False)
 CLAUDE = AgentSpec("claude", "fix it")

@@ -8,7 +8,7 @@ from node.tasks.worker.kept_secrets import name_earlier_logins
 from node.tasks.worker.workspace_parts import OTHER_FILES
 from node.undo.output_copies import adopt, update_about
 from node.undo.store import list_copies
-from tests.fakes.trees import write
+from tests.support.fakes.trees import write
 
 
 def test_a_login_in_a_copy_that_was_not_screened_is_named_once_with_the_way_to_delete_it(tmp_path: Path):

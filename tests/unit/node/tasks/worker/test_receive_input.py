@@ -14,9 +14,9 @@ from node.base.messages.transfer import ResultChunk
 from node.tasks.cluster.spool import SPOOL
 from node.tasks.state.task import WORKED, Task
 from node.tasks.worker.receive_input import InputReceiver
-from tests.fakes.bare_node import Channel
-from tests.fakes.desk import Desk, open_desk
-from tests.fakes.machines import Machine
+from tests.support.fakes.bare_node import Channel
+from tests.support.fakes.desk import Desk, open_desk
+from tests.support.fakes.machines import Machine
 
 
 async def waiting_in_a_cluster(desk: Desk) -> tuple[Task, Path]:

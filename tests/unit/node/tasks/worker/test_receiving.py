@@ -15,8 +15,8 @@ from node.tasks.worker import receive_env, receive_pack
 from node.tasks.worker.capacity import CapacityServer
 from node.tasks.worker.receive_pack import PartialPacks, receive_tree
 from node.tasks.worker.tree_refs import create_tree_refs
-from tests.fakes.machines import Machine
-from tests.fakes.worker import Script, Worker, files_in
+from tests.support.fakes.machines import Machine
+from tests.support.fakes.worker import Script, Worker, files_in
 
 
 def admit_stranger(worker: Worker) -> None:

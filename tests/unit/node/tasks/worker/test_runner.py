@@ -17,9 +17,9 @@ from node.tasks.state.artifact_folder import ARTIFACTS
 from node.tasks.worker import copy_artifacts, left_files
 from node.tasks.worker.uncollected import is_kept
 from node.undo.store import list_copies
-from tests.fakes.overlays import until
-from tests.fakes.trees import write
-from tests.fakes.worker import SEATBELT, Worker, files_in
+from tests.support.fakes.overlays import until
+from tests.support.fakes.trees import write
+from tests.support.fakes.worker import SEATBELT, Worker, files_in
 
 SHOP = {"a.txt": "sent"}
 WORK = {"tree/out/model.bin": "trained"}

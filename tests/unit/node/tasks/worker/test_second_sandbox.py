@@ -9,8 +9,8 @@ from node.base.messages import steps
 from node.base.messages.agents import AgentSpec
 from node.tasks.worker import second_sandbox
 from node.tasks.worker.second_sandbox import SECOND, SecondSandbox
-from tests.fakes.trees import write
-from tests.fakes.worker import Worker, files_in
+from tests.support.fakes.trees import write
+from tests.support.fakes.worker import Worker, files_in
 
 REVIEW = steps.StepSpec("job", read_only=True, second_sandbox=steps.SecondSandbox())
 

@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from node.base.messages.auto_setup import AutoSetup, Install
 from node.tasks.worker.send_packages import PackageSender
-from tests.fakes.trees import write
-from tests.fakes.worker import Worker
+from tests.support.fakes.trees import write
+from tests.support.fakes.worker import Worker
 
 
 async def test_the_list_is_not_written_into_a_hard_link(worker: Worker):

@@ -34,8 +34,8 @@ from node.base.peers.purposes import PURPOSE_CANCEL, PURPOSE_FOLLOW, PURPOSE_OFF
 from node.tasks.state.task import WORKED, Key, Task
 from node.tasks.worker import capacity, server
 from node.tasks.worker.left_work import FETCHED
-from tests.fakes.machines import MESH, Machine
-from tests.fakes.worker import Script, Worker
+from tests.support.fakes.machines import MESH, Machine
+from tests.support.fakes.worker import Script, Worker
 
 ID = TaskId(b"t" * 16)
 TRUE = TaskSpec(KIND_RUN, (b"true",), "", None, None, 60)

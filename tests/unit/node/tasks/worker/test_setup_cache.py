@@ -20,8 +20,8 @@ from node.tasks.state.task import Task
 from node.tasks.worker import setup_cache
 from node.tasks.worker.setup_cache import SetupState, carry_files, prepare_tree, restore_copy, restore_setup
 from node.tasks.worker.setup_script import blob_id
-from tests.fakes.trees import write
-from tests.fakes.worker import Worker, files_in
+from tests.support.fakes.trees import write
+from tests.support.fakes.worker import Worker, files_in
 
 SCRIPT = "true\n"
 

@@ -10,7 +10,7 @@ import pytest
 from node.base.system.files import opened_folder
 from node.base.system.open_at import open_folder
 from node.tasks.worker.setup_cache import TEXT_BYTES_MAX, find_mentions, replace_path
-from tests.fakes.trees import write
+from tests.support.fakes.trees import write
 
 
 def test_a_path_is_replaced_in_text_files_and_links(tmp_path: Path):

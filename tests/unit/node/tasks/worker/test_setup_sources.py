@@ -6,7 +6,7 @@ import os
 from pathlib import Path
 
 from node.tasks.worker.setup_sources import forget_reads
-from tests.fakes.trees import write
+from tests.support.fakes.trees import write
 
 
 def test_the_reads_of_a_link_are_forgotten_and_its_target_keeps_its_times(tmp_path: Path):

@@ -11,7 +11,7 @@ from node.tasks.state.events import CancelAsked, PersonDecided, SlotFree
 from node.tasks.state.start_conditions import Wait
 from node.tasks.worker.liveness import end_expelled, end_unreachable
 from node.tasks.worker.receive_env import end_without_variables
-from tests.fakes.worker import Worker
+from tests.support.fakes.worker import Worker
 
 
 @pytest.mark.parametrize("state", ["starting", "running"])

@@ -15,8 +15,8 @@ from node.tasks.state.lease import DAY_MS, UNFETCHED_D_MAX
 from node.tasks.worker.left_work import BUNDLE, FETCHED, has_work
 from node.tasks.worker.standalone import detach_repository
 from node.tasks.worker.uncollected import MARK, sweep_uncollected
-from tests.fakes.trees import write
-from tests.fakes.worker import Worker, files_in
+from tests.support.fakes.trees import write
+from tests.support.fakes.worker import Worker, files_in
 
 WORK = {"tree/a.txt": "edited"}
 RESULT = f"hivemesh-result 1\ntip {'a' * 40}\n\nPACK"

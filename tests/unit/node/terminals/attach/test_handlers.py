@@ -15,8 +15,8 @@ from node.terminals.attach.handlers import AttachHandlers, may_copy
 from node.terminals.attach.wire import Connector, Wire
 from node.terminals.feature import PANES, TERMINALS
 from node.terminals.panes import outside_terminal
-from tests.fakes.desks import Services
-from tests.fakes.terminals import Site, cause_of
+from tests.support.fakes.desks import Services
+from tests.support.fakes.terminals import Site, cause_of
 from tests.unit.node.inbox.test_check_answer import member
 
 

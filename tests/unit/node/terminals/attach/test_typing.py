@@ -23,8 +23,19 @@ from node.terminals.attach.viewer import Viewer
 from node.terminals.attach.wire import Wire
 from node.terminals.host import drafts_and_background
 from node.terminals.host.drafts_and_background import find_unfinished
-from tests.fakes.secrets import CANARY
-from tests.fakes.terminals import BOX, LAPTOP, NOW_MS, SESSION, Screen, Site, arriving, cause_of, nothing, returning
+from tests.support.fakes.secrets import CANARY
+from tests.support.fakes.terminals import (
+    BOX,
+    LAPTOP,
+    NOW_MS,
+    SESSION,
+    Screen,
+    Site,
+    arriving,
+    cause_of,
+    nothing,
+    returning,
+)
 
 SUBMIT = Submit(NOW_MS, NOW_MS, 0, enter=True)
 

@@ -19,11 +19,11 @@ from node.terminals.checkouts.session_diff import session_diff
 from node.terminals.checkouts.task_tree import TaskTree, find_checkout
 from node.terminals.checkouts.uncommitted import COPIED, is_plain_copy
 from node.terminals.checkouts.worktrees import Worktrees
-from tests.fakes.checkouts import User, write
-from tests.fakes.job_lines import make_context
-from tests.fakes.secrets import CANARY
-from tests.fakes.set_aside import undo
-from tests.fakes.terminals import cause_of
+from tests.support.fakes.checkouts import User, write
+from tests.support.fakes.job_lines import make_context
+from tests.support.fakes.secrets import CANARY
+from tests.support.fakes.set_aside import undo
+from tests.support.fakes.terminals import cause_of
 
 
 @pytest.fixture

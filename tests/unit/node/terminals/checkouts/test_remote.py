@@ -29,8 +29,8 @@ from node.terminals.checkouts.remote import (
     pack,
     row_tag,
 )
-from tests.fakes.channels import ALL_MINE, FakeNetwork
-from tests.fakes.replicas import Cast, Node
+from tests.support.fakes.channels import ALL_MINE, FakeNetwork
+from tests.support.fakes.replicas import Cast, Node
 
 STATE = GitState("main", None, None, 1, 0, 0, 5)
 HERE, THERE = NodeId(b"h" * 16), NodeId(b"t" * 16)

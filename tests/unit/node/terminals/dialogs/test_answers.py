@@ -13,8 +13,8 @@ from node.terminals.dialogs import choose, watch
 from node.terminals.dialogs.watch import DialogWatch, _Watched
 from node.terminals.host.drafts_and_background import read_dialog
 from node.terminals.picture.dialog import Dialog
-from tests.fakes.secrets import CANARY
-from tests.fakes.terminals import BOX, LAPTOP, MINI, SESSION, Screen, Site, cause_of, returning
+from tests.support.fakes.secrets import CANARY
+from tests.support.fakes.terminals import BOX, LAPTOP, MINI, SESSION, Screen, Site, cause_of, returning
 
 KEY = ("claude", SESSION)
 

@@ -23,8 +23,8 @@ from node.terminals.host import job, sandboxed_agent
 from node.terminals.host.job import TerminalJobs
 from node.terminals.host.sandbox_hooks import SandboxHooks, _Served
 from node.terminals.host.server import COMMAND_S, TmuxServer, _hand_over
-from tests.fakes.desk import refused
-from tests.fakes.terminals import SESSION, Site
+from tests.support.fakes.desk import refused
+from tests.support.fakes.terminals import SESSION, Site
 
 
 @pytest.fixture

@@ -22,8 +22,8 @@ from node.tasks.state.start_conditions import NODE_STARTING
 from node.terminals.checkouts.worktrees import Removal
 from node.terminals.host import changes, host
 from node.terminals.host.host import TerminalHost
-from tests.fakes.set_aside import undo
-from tests.fakes.terminals import BOX, LAPTOP, SESSION, Site, cause_of, nothing, returning
+from tests.support.fakes.set_aside import undo
+from tests.support.fakes.terminals import BOX, LAPTOP, SESSION, Site, cause_of, nothing, returning
 
 RESUME = TerminalSpec("claude", resume=SESSION)
 TREE = {"tree": "a" * 40}

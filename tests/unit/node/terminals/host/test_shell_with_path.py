@@ -9,7 +9,7 @@ from pathlib import Path
 import pytest
 
 from node.terminals.host.command import shell_with_path
-from tests.fakes.trees import write
+from tests.support.fakes.trees import write
 
 START = 'export PATH="/usr/bin:$PATH"; alias greet="echo own-alias"\n'
 

@@ -34,11 +34,11 @@ from node.terminals.move.records import Record, Records
 from node.terminals.move.service import Moves
 from node.terminals.move.session_files import written_and_unsent
 from node.terminals.rights import Access
-from tests.fakes.channels import FakeNetwork
-from tests.fakes.checkouts import User, write
-from tests.fakes.desk import commit, refused
-from tests.fakes.secrets import CANARY
-from tests.fakes.terminals import BOX, DESK, LAPTOP, MINI, SESSION, Site, cause_of, nothing, returning
+from tests.support.fakes.channels import FakeNetwork
+from tests.support.fakes.checkouts import User, write
+from tests.support.fakes.desk import commit, refused
+from tests.support.fakes.secrets import CANARY
+from tests.support.fakes.terminals import BOX, DESK, LAPTOP, MINI, SESSION, Site, cause_of, nothing, returning
 
 KEY, MOVE = ("claude", SESSION), bytes(16)
 EXPECT, RELEASE = Expect(MOVE, *KEY, MINI.node, login="default"), Release(MOVE, *KEY, LAPTOP.node)

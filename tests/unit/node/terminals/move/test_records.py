@@ -12,7 +12,7 @@ from mesh.base.errors import OurFault
 from node.hooks.moved_session import read_moved, record_path
 from node.terminals.move import state
 from node.terminals.move.records import Record, Records
-from tests.fakes.desk import refused
+from tests.support.fakes.desk import refused
 
 RECORD = Record("claude", "one", bytes(16), folder=b"/here", custody=state.Custody(move=b"1", peer=b"mini"))
 MARK = partial(state.mark, move=b"1")

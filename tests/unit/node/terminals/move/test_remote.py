@@ -10,7 +10,7 @@ from mesh.base.errors import PeerFault, Unreachable
 from node.base.messages.move import MOVE_MESSAGES, Done, Locate
 from node.base.peers.purposes import ONLY_FOR
 from node.terminals.move.remote import Exchange
-from tests.fakes.terminals import cause_of
+from tests.support.fakes.terminals import cause_of
 
 
 @pytest.mark.parametrize(

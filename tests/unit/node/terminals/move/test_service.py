@@ -7,7 +7,7 @@ from unittest.mock import AsyncMock, MagicMock
 
 from node.base.messages.move import MOVE_MESSAGES, Failed, Locate
 from node.terminals.move.service import Moves, movable_folders
-from tests.fakes.desk import refused
+from tests.support.fakes.desk import refused
 
 
 async def test_an_error_of_the_disk_fails_the_request_and_not_the_node() -> None:

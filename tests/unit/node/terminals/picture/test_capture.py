@@ -7,7 +7,7 @@ from types import SimpleNamespace
 import pytest
 
 from node.terminals.picture import capture
-from tests.fakes.desk import refused
+from tests.support.fakes.desk import refused
 
 
 async def test_a_picture_beyond_the_limit_is_refused(monkeypatch: pytest.MonkeyPatch):

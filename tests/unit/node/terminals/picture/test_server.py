@@ -19,7 +19,7 @@ from node.terminals.picture import server, view
 from node.terminals.picture.server import PictureServer
 from node.terminals.picture.view import Port
 from node.terminals.screen.handlers import ScreenHandlers
-from tests.fakes.terminals import AGENT, BOX, LAPTOP, MINI, NOW_MS, SESSION, Site, arriving, cause_of, returning
+from tests.support.fakes.terminals import AGENT, BOX, LAPTOP, MINI, NOW_MS, SESSION, Site, arriving, cause_of, returning
 
 
 def ask(site: Site, nursery: trio.Nursery, sender, request) -> Port:

@@ -12,9 +12,9 @@ from node.tasks.feature import TASKS
 from node.terminals.feature import TERMINALS
 from node.terminals.reach.handlers import ReachHandlers
 from node.terminals.reach.remote import parse_untrusted
-from tests.fakes.desk import refused
-from tests.fakes.desks import Services
-from tests.fakes.terminals import BOX, DESK, SESSION, Site, cause_of
+from tests.support.fakes.desk import refused
+from tests.support.fakes.desks import Services
+from tests.support.fakes.terminals import BOX, DESK, SESSION, Site, cause_of
 
 
 async def test_ports_are_opened_only_for_an_unfinished_task_on_an_own_machine(site: Site):

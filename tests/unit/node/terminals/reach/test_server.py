@@ -18,7 +18,7 @@ from node.terminals.reach import loopback, task_ports
 from node.terminals.reach.commands import resume_words
 from node.terminals.reach.remote import receive, send
 from node.terminals.reach.server import ReachServer
-from tests.fakes.terminals import BOX, DESK, LAPTOP, MINI, SESSION, Site, arriving, cause_of, returning
+from tests.support.fakes.terminals import BOX, DESK, LAPTOP, MINI, SESSION, Site, arriving, cause_of, returning
 
 
 @pytest.fixture

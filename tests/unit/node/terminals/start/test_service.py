@@ -19,7 +19,7 @@ from node.base.messages.tasks import Access
 from node.base.operations.call import Call
 from node.terminals.start import service
 from node.terminals.start.service import Starter
-from tests.fakes.terminals import BOX, DESK, LAPTOP, MINI, SESSION, Site, cause_of, returning
+from tests.support.fakes.terminals import BOX, DESK, LAPTOP, MINI, SESSION, Site, cause_of, returning
 
 OFFER = StartOffer((OfferedAgent("claude", ("opus",), "", True, False),), (OfferedProject("k", "shop", b"/shop"),), "")
 

@@ -12,8 +12,8 @@ import pytest
 
 from mesh.base.errors import OurFault
 from node.web.metrics.exporter import CONNECTIONS_MAX, Exporter
-from tests.fakes.commands import call_here
 from tests.process.nodes import until
+from tests.support.fakes.commands import call_here
 
 
 @contextmanager

@@ -17,8 +17,8 @@ from node.web.metrics.exposition import render
 from node.web.metrics.feature import count_event
 from node.web.metrics.grafana import dashboard
 from node.web.metrics.series import JOB_STATES, OLD_STATES, SERIES, STEP_STATES, Values, add, completed
-from tests.fakes.agents import needs
-from tests.fakes.commands import call_here
+from tests.support.fakes.agents import needs
+from tests.support.fakes.commands import call_here
 
 QUERIES = [target for panel in dashboard()["panels"] for target in panel["targets"]]
 

@@ -12,7 +12,7 @@ from mesh.base.errors import Refused
 from node.machines.certificates.certificate import Claims, load_certificate
 from node.web.phone_access.choose_address import choose_interface, choose_place
 from node.web.phone_access.interfaces import Interface, read_kind
-from tests.fakes.phones import PEM, Authority
+from tests.support.fakes.phones import PEM, Authority
 
 CAFE = Interface("wlan0", 2, "other", ("100.64.0.7",))
 TAILNET = Interface("tailscale0", 3, "vpn", ("100.101.1.2", "fd7a::1"))

@@ -33,8 +33,8 @@ from node.web.phone_access.via_relay.tunnel import Tunnel
 from node.web.phone_access.ways import LanWay, RelayWay
 from node.web.route import Request
 from node.web.tokens import DIRECT, ON_LAN, VIA_RELAY, Ticket
-from tests.fakes.desks import returning
-from tests.fakes.web_routes import AGENT, Web, token_of
+from tests.support.fakes.desks import returning
+from tests.support.fakes.web_routes import AGENT, Web, token_of
 
 PLACE = Place("192.168.1.5", 8443, True, None, "192.168.1.0/24")
 

@@ -19,7 +19,7 @@ from node.web.phone_access.feature import push_lines
 from node.web.phone_access.listener import OuterListener
 from node.web.phone_access.shared_session import Watched, view_of
 from node.web.tokens import Ticket, TokenStore
-from tests.fakes.phones import Authority
+from tests.support.fakes.phones import Authority
 
 
 async def test_a_taken_port_is_named_and_used_once_it_is_free(tmp_path, nursery):

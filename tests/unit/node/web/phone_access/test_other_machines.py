@@ -12,7 +12,7 @@ from mesh.base.errors import Unreachable
 from node.base.operations.call import Call
 from node.web.phone_access import other_machines
 from node.web.phone_access.other_machines import FleetPhones
-from tests.fakes.machines import Fleet
+from tests.support.fakes.machines import Fleet
 
 
 async def test_a_revocation_fails_while_a_machine_that_may_have_a_phone_is_away(

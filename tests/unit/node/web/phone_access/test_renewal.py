@@ -16,9 +16,9 @@ from mesh.base.errors import OurFault, Refused
 from node.base.system.retry_after import retry_after_ms_untrusted
 from node.machines.certificates.orders import REQUEST_BYTES_MAX, Certificates, answer_challenge
 from node.machines.certificates.renewal import DAY_MS, HOUR_MS, Attempts, Subject, renewal_ms
-from tests.fakes.phones import Authority
-from tests.fakes.tls_server import by_certified_name
-from tests.fakes.tls_server import tls_server as tls_server
+from tests.support.fakes.phones import Authority
+from tests.support.fakes.tls_server import by_certified_name
+from tests.support.fakes.tls_server import tls_server as tls_server
 
 
 def no_port(_):

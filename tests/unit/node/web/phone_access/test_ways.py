@@ -23,7 +23,7 @@ from node.web.phone_access.via_relay.admission import Admission, ports_for
 from node.web.phone_access.via_relay.remote_ports import RemotePorts, explain_refusal
 from node.web.phone_access.ways import choose_lan, private_networks
 from node.web.tokens import ALLOW_ASKED, CONSENTS, DIRECT, ON_LAN, VIA_RELAY, Token
-from tests.fakes.desks import Desk
+from tests.support.fakes.desks import Desk
 
 WAYS = (DIRECT, ON_LAN, VIA_RELAY)
 

@@ -5,7 +5,7 @@ import pytest
 from query.server.mcp.protocol import HANDSHAKE_VERSIONS, VERSION, Request, describe, parse_untrusted
 from query.server.mcp.tools import RESULT_BYTES_MAX, TOOLS
 from query.server.schemas import ANSWER
-from tests.fakes.mcp_messages import headers, message
+from tests.support.fakes.mcp_messages import headers, message
 
 CALL, HEADERS = message("tools/call", name="search"), headers("tools/call", "search")
 

@@ -5,7 +5,7 @@ import pytest
 
 from query.server.mcp.protocol import MESSAGE_BYTES_MAX
 from query.server.mcp.stdio import run_stdio
-from tests.fakes.mcp_messages import message
+from tests.support.fakes.mcp_messages import message
 
 
 @pytest.mark.parametrize("more", [-1, 0, 1, MESSAGE_BYTES_MAX + 1, MESSAGE_BYTES_MAX + 2])

@@ -10,10 +10,10 @@ import pytest
 
 from node.base.config.settings import SETTINGS
 from node.base.home.paths import find_home
-from tests.fakes.answers import MANY
-from tests.fakes.commands import PROGRAM, call_here, environ_of
-from tests.fakes.daemon import FakeDaemon
-from tests.fakes.screens import Terminal
+from tests.support.fakes.answers import MANY
+from tests.support.fakes.commands import PROGRAM, call_here, environ_of
+from tests.support.fakes.daemon import FakeDaemon
+from tests.support.fakes.screens import Terminal
 
 TOKEN = "sk-ant-oat01-" + "SECRET_-" * 12
 

@@ -11,10 +11,10 @@ from pathlib import Path
 
 import pytest
 
-from tests.fakes.commands import PROGRAM, environ_of
-from tests.fakes.screens import Terminal
-from tests.fakes.windows import open_user_tmux
 from tests.process.nodes import Node, open_network, until
+from tests.support.fakes.commands import PROGRAM, environ_of
+from tests.support.fakes.screens import Terminal
+from tests.support.fakes.windows import open_user_tmux
 
 
 def test_the_words_are_not_shown_while_they_are_typed(tmp_path: Path):

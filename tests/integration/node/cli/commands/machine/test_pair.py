@@ -12,9 +12,9 @@ from mesh.base.errors import Refused, Unreachable
 from node.base.home.paths import find_home
 from node.cli.commands.machine.pair import ALONE_S, pair_with_rights
 from node.cli.console import Console
-from tests.fakes.commands import PROGRAM, call_here, call_process, environ_of, interrupt
-from tests.fakes.daemon import FakeDaemon
-from tests.fakes.screens import Terminal
+from tests.support.fakes.commands import PROGRAM, call_here, call_process, environ_of, interrupt
+from tests.support.fakes.daemon import FakeDaemon
+from tests.support.fakes.screens import Terminal
 
 DIGITS = {
     "kind": "digits",

@@ -10,9 +10,9 @@ import pytest
 
 from node.hooks.gate.check import check_call, meet
 from node.hooks.gate.compiled import read_compiled
-from tests.fakes.commands import PROGRAM, call_here, environ_of
-from tests.fakes.old_lines import README_RULES
-from tests.fakes.screens import Terminal
+from tests.support.fakes.commands import PROGRAM, call_here, environ_of
+from tests.support.fakes.old_lines import README_RULES
+from tests.support.fakes.screens import Terminal
 
 URL = "http://127.0.0.1:9/SECRET"
 

@@ -19,10 +19,10 @@ from node.base.operations.protocol import FINAL
 from node.cli.commands.run.follow import end, exit_of_task, output_lines, print_event
 from node.cli.console import Console
 from node.cli.shared.tasks.status_line import NO_FILES
-from tests.fakes.answers import TASK
-from tests.fakes.commands import PROGRAM, call_here, call_process, environ_of, interrupt
-from tests.fakes.daemon import FakeDaemon
-from tests.fakes.screens import Terminal
+from tests.support.fakes.answers import TASK
+from tests.support.fakes.commands import PROGRAM, call_here, call_process, environ_of, interrupt
+from tests.support.fakes.daemon import FakeDaemon
+from tests.support.fakes.screens import Terminal
 
 
 @pytest.mark.parametrize(

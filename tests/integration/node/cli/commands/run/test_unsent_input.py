@@ -9,7 +9,7 @@ from pathlib import Path
 
 import pytest
 
-from tests.fakes.commands import call_process
+from tests.support.fakes.commands import call_process
 
 
 @contextmanager

@@ -20,11 +20,11 @@ from node.base.system import launchd
 from node.base.system.launchd import LaunchdService
 from node.base.system.systemd import parse_unit
 from node.cli.commands.self import service
-from tests.fakes.commands import PROGRAM, PYTHONPATH, Ran, call_here
-from tests.fakes.daemon import FakeDaemon
-from tests.fakes.screens import Terminal
-from tests.fakes.service_managers import ServiceManagers
 from tests.integration.node.cli.commands.test_invite_and_join import JOINED, make_link
+from tests.support.fakes.commands import PROGRAM, PYTHONPATH, Ran, call_here
+from tests.support.fakes.daemon import FakeDaemon
+from tests.support.fakes.screens import Terminal
+from tests.support.fakes.service_managers import ServiceManagers
 from tests.unit.node.base.system.test_user_service import listing
 from tests.unit.node.machines.membership.test_invites import CODE
 

@@ -15,10 +15,10 @@ import pytest
 from node.base.home.lock import lock_holder
 from node.base.home.paths import find_home
 from node.cli.client import call
-from tests.fakes.commands import PROGRAM, PYTHONPATH, ROOT, Ran, call_here
 from tests.process.nodes import until
+from tests.support.fakes.commands import PROGRAM, PYTHONPATH, ROOT, Ran, call_here
 
-SMALL = [sys.executable, "-m", "tests.fakes.smallnode"]
+SMALL = [sys.executable, "-m", "tests.support.fakes.smallnode"]
 
 
 def environ_of(home, **more: str) -> dict[str, str]:

@@ -11,10 +11,10 @@ from node.base.home.paths import find_home
 from node.machines.upkeep.rescue import list_only_copies, rescue_one
 from node.tasks.worker.workspace import lifecycle
 from node.undo.store import list_copies
-from tests.fakes.overlays import until
 from tests.integration.node.base.git.test_repository import make
 from tests.integration.node.tasks.worker.test_setup_cache import Pair, pair
 from tests.integration.node.tasks.worker.workspace.test_lifecycle import kept, warm
+from tests.support.fakes.overlays import until
 
 FILES = {".gitignore": "out*/\nnode_modules/\n"}
 

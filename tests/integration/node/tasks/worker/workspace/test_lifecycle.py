@@ -14,10 +14,10 @@ from node.base.operations.caller import CallingAgent
 from node.base.operations.protocol import STARTS_WITHOUT
 from node.tasks.state.task import Task, task_json
 from node.tasks.worker.workspace import lifecycle
-from tests.fakes.overlays import until
-from tests.fakes.trees import git, write
 from tests.integration.node.base.git.test_repository import make
 from tests.integration.node.tasks.worker.test_setup_cache import FILES, Pair, pair
+from tests.support.fakes.overlays import until
+from tests.support.fakes.trees import git, write
 
 PLAIN = {".gitignore": "*.o\nout/\n", "a.c": "a\n", "src/b.c": "b\n"}
 COUNT = "printf x >>runs.o; cat runs.o"

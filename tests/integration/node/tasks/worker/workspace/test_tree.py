@@ -20,11 +20,11 @@ from node.base.git.command import Git
 from node.tasks.state.artifact_patterns import from_top
 from node.tasks.worker.workspace.tree import SECOND_NS, KeptTree
 from node.tasks.worker.workspace_parts import UnusableWorkspace
-from tests.fakes.ref_stores import store_of
-from tests.fakes.trees import git, write
 from tests.integration.node.base.git.test_repository import make
 from tests.integration.node.tasks.worker.test_setup_cache import pair
 from tests.integration.node.tasks.worker.workspace.test_lifecycle import warm
+from tests.support.fakes.ref_stores import store_of
+from tests.support.fakes.trees import git, write
 
 # The program begins like a real one, and is "linked" from whatever sources there are.
 MAKEFILE = """\

@@ -5,8 +5,8 @@ import sysconfig
 from pathlib import Path
 
 from query.indexing.extract.code.languages import extract_untrusted, is_test_code, language_of
-from tests.oracles import marks
-from tests.oracles.canaries import DAMAGE, planted
+from tests.support.oracles import marks
+from tests.support.oracles.canaries import DAMAGE, planted
 
 MODULES = [
     "argparse.py",

@@ -18,9 +18,9 @@ from node.base.home.lock import make_home
 from node.base.home.paths import find_home
 from node.cli.commands.doctor import command as doctor
 from node.cli.commands.doctor import machine_checks, node_checks
-from tests.fakes.answers import EMPTY, HOSTILE, MANY
-from tests.fakes.commands import PROGRAM, call_here, environ_of
-from tests.fakes.daemon import FakeDaemon
+from tests.support.fakes.answers import EMPTY, HOSTILE, MANY
+from tests.support.fakes.commands import PROGRAM, call_here, environ_of
+from tests.support.fakes.daemon import FakeDaemon
 
 
 @pytest.fixture

@@ -19,7 +19,7 @@ from node.cli.commands.help.pages import find_page, list_pages
 from node.cli.commands.help.screens import help_text
 from node.cli.commands.help.texts import all_texts, arguments_at, children, find_command, load_texts
 from node.cli.parser import ArgumentParser, GlobalOptions
-from tests.fakes.commands import ROOT, call_here
+from tests.support.fakes.commands import ROOT, call_here
 
 
 @pytest.fixture(autouse=True)

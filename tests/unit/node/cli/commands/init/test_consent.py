@@ -9,9 +9,9 @@ from unittest.mock import Mock
 import pytest
 
 from node.cli.commands.init import command, first_start, trusted_plugins
-from tests.fakes.desk import refused
-from tests.fakes.dialogue import Dialogue
-from tests.fakes.dialogue import cli as cli
+from tests.support.fakes.desk import refused
+from tests.support.fakes.dialogue import Dialogue
+from tests.support.fakes.dialogue import cli as cli
 
 
 @pytest.fixture

@@ -13,8 +13,8 @@ from node.cli.commands.dashboard import command as dashboard
 from node.cli.commands.init import first_start
 from node.cli.commands.self import service
 from node.cli.console import Console
-from tests.fakes.dialogue import Dialogue
-from tests.fakes.dialogue import cli as cli
+from tests.support.fakes.dialogue import Dialogue
+from tests.support.fakes.dialogue import cli as cli
 
 
 @pytest.fixture

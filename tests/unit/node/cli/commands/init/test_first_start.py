@@ -10,7 +10,7 @@ from node.cli.commands.init import first_start
 from node.cli.commands.init.first_start import offer_setup
 from node.cli.commands.self import service
 from node.cli.console import Console
-from tests.fakes.service_managers import ServiceManagers
+from tests.support.fakes.service_managers import ServiceManagers
 
 
 def test_without_a_service_manager_it_says_that_hivemesh_stays_off(

@@ -6,8 +6,8 @@ import json
 
 import pytest
 
-from tests.fakes.commands import call_here
-from tests.fakes.plans import CLAUDECTL_JSON, CLAUDECTL_TOML
+from tests.support.fakes.commands import call_here
+from tests.support.fakes.plans import CLAUDECTL_JSON, CLAUDECTL_TOML
 
 
 @pytest.fixture

@@ -13,9 +13,9 @@ from node.cli.commands.job.follow import report_end
 from node.cli.commands.job.orders import _note_waiting_words
 from node.cli.commands.job.start import offer_last_passed, offer_proposal
 from node.jobs.plan.plan import Plan, StepPlan, Verifier
-from tests.fakes.commands import Ran, call_here
-from tests.fakes.daemon import FakeDaemon
 from tests.sim.jobs import World
+from tests.support.fakes.commands import Ran, call_here
+from tests.support.fakes.daemon import FakeDaemon
 
 ID = "j" * 26
 PLAN = Plan((StepPlan("a", run="make", verify=(Verifier("run", "make test"),)),))

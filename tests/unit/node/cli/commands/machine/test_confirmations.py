@@ -16,10 +16,10 @@ from mesh.replica.join_credentials import decide_move, finish_move
 from mesh.replica.keystore import read_key
 from node.cli.commands.machine import invite_ssh, key_promote, pair, remove_leave
 from node.cli.commands.machine.invite_ssh import RemoteMachine
-from tests.fakes.desk import refused
-from tests.fakes.dialogue import Dialogue
-from tests.fakes.dialogue import cli as cli
-from tests.fakes.overlays import founder
+from tests.support.fakes.desk import refused
+from tests.support.fakes.dialogue import Dialogue
+from tests.support.fakes.dialogue import cli as cli
+from tests.support.fakes.overlays import founder
 
 PLAN = {
     "node": "mini1",

@@ -5,8 +5,8 @@ from __future__ import annotations
 import pytest
 
 from node.cli.commands.machine import offered_rights as rights
-from tests.fakes.dialogue import Dialogue
-from tests.fakes.dialogue import cli as cli
+from tests.support.fakes.dialogue import Dialogue
+from tests.support.fakes.dialogue import cli as cli
 
 EARLIER = {"runs": "mine", "terminals.allow": "mine", "updates": "mine", "managed": True}
 

@@ -8,8 +8,8 @@ from typing import Any
 import pytest
 
 from node.cli.commands.machine import pair
-from tests.fakes.dialogue import Dialogue
-from tests.fakes.dialogue import cli as cli
+from tests.support.fakes.dialogue import Dialogue
+from tests.support.fakes.dialogue import cli as cli
 
 
 def settle(cli: Dialogue, role: str, answers: str) -> dict[str, str]:

@@ -13,8 +13,8 @@ from mesh.base.errors import MeshError
 from node.base.system.ssh import Output
 from node.cli.commands.machine import invite_ssh
 from node.cli.commands.machine.invite_ssh import RemoteMachine
-from tests.fakes.dialogue import Dialogue
-from tests.fakes.dialogue import cli as cli
+from tests.support.fakes.dialogue import Dialogue
+from tests.support.fakes.dialogue import cli as cli
 
 STATUS = {"node": {"id": "laptop1", "name": "laptop"}, "mesh": {"id": "ours", "members": 1}, "sandbox": "none"}
 ASKING = {"runs": "ask", "terminals.allow": "ask", "updates": "ask"}

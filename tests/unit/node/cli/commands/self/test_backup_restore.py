@@ -13,9 +13,9 @@ from node.cli.commands.self import backup_restore
 from node.machines.backup import archive
 from node.machines.backup.archive import MAGIC
 from node.undo.store import list_copies
-from tests.fakes.desk import refused
-from tests.fakes.dialogue import Dialogue
-from tests.fakes.dialogue import cli as cli
+from tests.support.fakes.desk import refused
+from tests.support.fakes.dialogue import Dialogue
+from tests.support.fakes.dialogue import cli as cli
 from tests.unit.node.machines.backup.homes import PASSPHRASE, founded
 
 

@@ -7,8 +7,8 @@ from pathlib import Path
 import pytest
 
 from mesh.base.errors import OurFault
-from tests.fakes.dialogue import Dialogue
-from tests.fakes.dialogue import cli as cli
+from tests.support.fakes.dialogue import Dialogue
+from tests.support.fakes.dialogue import cli as cli
 
 
 def test_a_debug_bundle_replaces_no_file(cli: Dialogue, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:

@@ -14,9 +14,9 @@ from mesh.base.errors import OurFault
 from node.base.journal import store
 from node.cli.commands.self import uninstall
 from node.machines.uninstall import inventory
-from tests.fakes.dialogue import Dialogue
-from tests.fakes.dialogue import cli as cli
-from tests.fakes.trees import write
+from tests.support.fakes.dialogue import Dialogue
+from tests.support.fakes.dialogue import cli as cli
+from tests.support.fakes.trees import write
 
 ROW = {"kind": "copies", "project": "shop", "count": 1, "bytes": 1, "only_copies": 1, "stays": None, "place": None}
 MACHINE = {"node": "a", "name": "mini", "refusal": None, "stored": [ROW], "listed_ms": 50, "more": 0, "freed_bytes": 1}

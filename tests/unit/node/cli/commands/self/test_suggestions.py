@@ -11,9 +11,9 @@ import pytest
 
 from node.base.home.paths import find_home
 from node.cli.commands.self.suggestions import suggest
-from tests.fakes.answers import LESSON, MANY, OPEN_INVITE, PEER, SESSION, TASK, WAITING
-from tests.fakes.commands import PROGRAM, call_here, environ_of
-from tests.fakes.daemon import FakeDaemon
+from tests.support.fakes.answers import LESSON, MANY, OPEN_INVITE, PEER, SESSION, TASK, WAITING
+from tests.support.fakes.commands import PROGRAM, call_here, environ_of
+from tests.support.fakes.daemon import FakeDaemon
 
 
 @pytest.fixture(scope="module")

@@ -22,11 +22,11 @@ from node.sessions.share.index_source import Source, keep_source
 from query.access.grant_store import Register
 from query.access.publications import Publication
 from query.indexing.project_files import ProjectFiles
-from tests.fakes.desk import refused
-from tests.fakes.dialogue import Dialogue
-from tests.fakes.dialogue import cli as cli
-from tests.fakes.grants import grant
-from tests.fakes.trees import make_repository
+from tests.support.fakes.desk import refused
+from tests.support.fakes.dialogue import Dialogue
+from tests.support.fakes.dialogue import cli as cli
+from tests.support.fakes.grants import grant
+from tests.support.fakes.trees import make_repository
 
 LINK = {"grant": "a" * 16, "label": "partner", "project": "p", "state": "active"}
 PLAN = {"machine": "relay", "url": "", "host": "docs.example.org", "port": 8787}

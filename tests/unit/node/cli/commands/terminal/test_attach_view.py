@@ -12,7 +12,7 @@ from node.cli.client import NodeError
 from node.cli.commands.terminal.attach_view import AttachView
 from node.cli.commands.terminal.local_terminal import LocalTerminal
 from node.cli.commands.terminal.prefix_key import parse_prefix
-from tests.fakes.command_user import HOSTILE, refusal
+from tests.support.fakes.command_user import HOSTILE, refusal
 
 
 class Screen(LocalTerminal):

@@ -5,8 +5,8 @@ from pathlib import Path
 import pytest
 
 from node.base.home.paths import find_home
-from tests.fakes.commands import call_here
-from tests.fakes.daemon import FakeDaemon
+from tests.support.fakes.commands import call_here
+from tests.support.fakes.daemon import FakeDaemon
 
 
 @pytest.mark.parametrize(("status", "code"), [("ended", 2), ("needs_you", 0)])

@@ -15,7 +15,7 @@ from node.cli.commands.terminal.output_filter import (
     OutputFilter,
     styled_text_untrusted,
 )
-from tests.fakes.sequences import ALLOWED, FORBIDDEN
+from tests.support.fakes.sequences import ALLOWED, FORBIDDEN
 
 
 def through(*pieces: bytes) -> bytes:

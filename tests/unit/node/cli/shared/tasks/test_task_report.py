@@ -10,7 +10,7 @@ import pytest
 from node.base.operations.task_command import command_title
 from node.cli.shared.tasks.task_report import HEADS, details, result, row, state
 from node.tasks.requester.validate import with_shard
-from tests.fakes.answers import HOSTILE, TASK
+from tests.support.fakes.answers import HOSTILE, TASK
 
 NOW = datetime(2026, 1, 1, 0, 1, 0, tzinfo=UTC)
 

@@ -29,7 +29,7 @@ from node.limits.checkpoints.checkpoint import persons_words
 from node.sessions.delivery.service import post_to_inbox
 from node.sessions.delivery.transcript_search import find_ids
 from node.sessions.transcripts.transcript_state import TranscriptReducer
-from tests.fakes.transcripts import Codex
+from tests.support.fakes.transcripts import Codex
 
 SENDER = Party("session", "n", "laptop", "claude", "1234-abcd", role="planner")
 MESSAGE = Message("abcdefghijklmnop", "mail", SENDER, Address("impl"), "hi", 1, 2)

@@ -23,7 +23,7 @@ from node.coordination.roles.proven_caller import Party
 from node.hooks.event import HookEvent
 from node.hooks.marks import Marks
 from node.hooks.protocol import MAIL_SENTENCE, STOP
-from tests.fakes.desks import Desk, Later, returning
+from tests.support.fakes.desks import Desk, Later, returning
 from tests.unit.node.coordination.mail.test_mail_service import route
 
 

@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 
 from node.hooks.gate.rules.repository_file import parse_file_untrusted
-from tests.fakes.secrets import CANARY
+from tests.support.fakes.secrets import CANARY
 
 
 @pytest.mark.parametrize(("start", "kind"), [("when status=needs_you", "ignored"), ("wehn status=needs_you", "broken")])

@@ -6,7 +6,7 @@ import os
 from pathlib import Path
 
 from node.tasks.worker.workspace.files import outdate_outputs
-from tests.fakes.trees import write
+from tests.support.fakes.trees import write
 
 
 def test_an_object_file_that_is_a_link_does_not_backdate_its_target(tmp_path: Path):

@@ -16,8 +16,8 @@ from node.base.messages.steps import StepSpec
 from node.base.messages.workspace import WorkspaceSpec
 from node.tasks.state.task import Task
 from node.tasks.worker.workspace import discard, lifecycle, tree
-from tests.fakes.trees import write
-from tests.fakes.worker import Worker, files_in
+from tests.support.fakes.trees import write
+from tests.support.fakes.worker import Worker, files_in
 
 SHOP = {".gitignore": "out/\n", "a.txt": "sent"}
 MODEL = {"out/model.bin": "trained"}

@@ -24,9 +24,9 @@ from node.tasks.worker.workspace import send_files
 from node.tasks.worker.workspace.discard import place_of
 from node.tasks.worker.workspace.send_files import FileSender
 from node.tasks.worker.workspace.stable_folder import WORKSPACE_NAME
-from tests.fakes.machines import Machine
-from tests.fakes.trees import write
-from tests.fakes.worker import SEATBELT, Script, Worker
+from tests.support.fakes.machines import Machine
+from tests.support.fakes.trees import write
+from tests.support.fakes.worker import SEATBELT, Script, Worker
 
 NAME = "a" * 16 + "-00"
 

@@ -9,8 +9,8 @@ from query.indexing.extract.code.languages import LANGUAGES, extract_untrusted, 
 from query.indexing.extract.code.reader import INDENT_BYTES_MAX
 from query.indexing.extract.code.rust import Rust
 from tests.effort import soak_only
-from tests.oracles.code_samples import SAMPLES
-from tests.oracles.hostile_code import SHAPES, hostile
+from tests.support.oracles.code_samples import SAMPLES
+from tests.support.oracles.hostile_code import SHAPES, hostile
 
 HEADINGS = {
     "a.py": "LIMIT Pair sort text TestClient App App.test_request",

@@ -6,8 +6,8 @@ import pytest
 
 from node.cli.console import Console
 from node.cli.text_width import width_of
-from tests.fakes.commands import call_here
 from tests.integration.query.conftest import commit_files
+from tests.support.fakes.commands import call_here
 
 PAGE = (
     f"# Water\n\n{'Boil the water. ' * 40}\n\n# Tea\n\nwater {'お湯を沸かします。' * 40}\n\n# Trap\n\n"

@@ -9,7 +9,7 @@ import subprocess
 
 import pytest
 
-from tests.fakes.commands import PROGRAM, ROOT, call_here
+from tests.support.fakes.commands import PROGRAM, ROOT, call_here
 
 
 @pytest.fixture

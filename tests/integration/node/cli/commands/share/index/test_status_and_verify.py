@@ -5,8 +5,8 @@ import pytest
 from query.indexing.ledger import REASONS
 from query.indexing.project_files import indexed_projects
 from query.indexing.status import index_status
-from tests.fakes.commands import call_here
-from tests.fakes.indexes import commit
+from tests.support.fakes.commands import call_here
+from tests.support.fakes.indexes import commit
 
 TOKEN = "ghp_" + "a1B2" * 9
 

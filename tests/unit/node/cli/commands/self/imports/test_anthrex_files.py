@@ -18,8 +18,8 @@ from node.cli.commands.self.imports.anthrex_files import (
 )
 from node.jobs.plan.edits import apply_edits_untrusted
 from node.jobs.plan.errors import PlanError
-from tests.fakes.anthrex_files import CONFIG, LESSONS, PROFILE, write_files
-from tests.fakes.commands import call_here
+from tests.support.fakes.anthrex_files import CONFIG, LESSONS, PROFILE, write_files
+from tests.support.fakes.commands import call_here
 
 PLAN = {"goal": "g", "task": [{"name": "a", "prompt": "p"}, {"name": "b", "after": ["a"], "agent": "codex"}]}
 

@@ -7,8 +7,8 @@ from pathlib import Path
 
 from node.cli.commands.self.imports import claudectl
 from node.cli.commands.self.imports.plan import rule_item
-from tests.fakes.dialogue import Dialogue
-from tests.fakes.dialogue import cli as cli
+from tests.support.fakes.dialogue import Dialogue
+from tests.support.fakes.dialogue import cli as cli
 
 CONFIG = 'scrollback_lines = 7000\naccent = "#112233"\n[runtimes.claude]\ncommand = "/tmp/other-program"\n'
 

@@ -10,8 +10,8 @@ import pytest
 from node.cli.commands.self.imports import anthrex, claudectl
 from node.cli.commands.self.imports.anthrex_files import Entry, OldLesson
 from node.cli.commands.self.imports.plan import Item, rule_item
-from tests.fakes.dialogue import Dialogue
-from tests.fakes.dialogue import cli as cli
+from tests.support.fakes.dialogue import Dialogue
+from tests.support.fakes.dialogue import cli as cli
 
 TOKEN = "ghp_" + "aB3dE6gH9" * 4
 

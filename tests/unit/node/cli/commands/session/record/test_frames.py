@@ -24,8 +24,8 @@ from node.cli.commands.session.record.mask import masked
 from node.cli.text_width import width_of
 from node.sessions.show.turns import OPEN_PARTS_MAX, all_parts, last_highlights, turns_json
 from node.sessions.transcripts import reader
-from tests.fakes.conversation import HOSTILE, KEY, shop_session
-from tests.fakes.transcripts import START_MS, Claude
+from tests.support.fakes.conversation import HOSTILE, KEY, shop_session
+from tests.support.fakes.transcripts import START_MS, Claude
 
 ALWAYS = range(1 << 47)
 FACTS = {"session": HOSTILE, "agent": "claude", "title": HOSTILE, "project": "shop", "model": None, "cut": False}
