@@ -1,5 +1,5 @@
-"""A copy of the checkout that behaves on Linux as it would on macOS, as far as ``tests/support/fakes/apple_rules.py`` knows the
-difference.
+"""A copy of the checkout that behaves on Linux as it would on macOS, as far as
+``tests/support/fakes/apple_rules.py`` knows the difference.
 
 In the copy the platform is ``darwin``, and ``/proc`` and ``/sys`` are absent. It is a copy because the rules must also
 hold in executors, hooks and the demo's nodes, which ignore ``PYTHONPATH``.

@@ -120,7 +120,7 @@ def _compiled(wheel: Path) -> Path:
 
 
 class Environment:
-    """A virtual environment in a folder. Its processes have the cache of ``tests/support/startup``, whatever their options."""
+    """A virtual environment in a folder. Its processes always have the cache of ``tests/support/startup``."""
 
     def __init__(self, folder: Path) -> None:
         self._folder = folder

@@ -1,8 +1,8 @@
 """The real Claude Code and Codex in a temporary home, headless or in a private tmux; only their models are a stand-in.
 
 Both come from npm in the versions that ``.ci/run`` installs. They are looked for in the folder that HIVEMESH_AGENTS
-names, else on PATH. Prompts script the model: see ``tests.support.fakes.models``. ``open_agent`` sets up one of the other
-agents, by its entry in ``tests.support.fakes.recipes``.
+names, else on PATH. Prompts script the model: see ``tests.support.fakes.models``. ``open_agent`` sets up one of the
+other agents, by its entry in ``tests.support.fakes.recipes``.
 """
 
 from __future__ import annotations

@@ -16,7 +16,8 @@ stands in the prompt, one step a line. A step is played for every tool result th
     SAY text                     the last words (else ``done``); for Codex, ``PLAN text`` at their end proposes a plan
 
 In a step, ``<<PATTERN>>`` stands for the group of that regular expression at its last match in the request, such as an
-id that the model has read. Agents of ``tests.support.fakes.recipes`` get the tool and the fields that they offer for a step.
+id that the model has read. Agents of ``tests.support.fakes.recipes`` get the tool and the fields that they offer for a
+step.
 """
 
 from __future__ import annotations

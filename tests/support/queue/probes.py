@@ -1,8 +1,8 @@
 """Compiles the source with a probe at each condition: a function's start, each outcome of a branch, and a handler.
 
-``python -m tests.support.queue.probes`` writes this byte code into ``__pycache__``, and ``--remove`` deletes it. Every process
-that imports the source then marks what it reaches in one shared file, so a kill loses nothing, and no setting has to
-pass through an agent, tmux or ``python -I``.
+``python -m tests.support.queue.probes`` writes this byte code into ``__pycache__``, and ``--remove`` deletes it. Every
+process that imports the source then marks what it reaches in one shared file, so a kill loses nothing, and no setting
+has to pass through an agent, tmux or ``python -I``.
 """
 
 from __future__ import annotations

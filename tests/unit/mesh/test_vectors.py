@@ -1,7 +1,8 @@
 """Golden vectors: the bytes of the protocol, frozen. A change here is a change of the protocol and needs a decision.
 
-Everything is made from fixed seeds, a fixed clock and fixed entropy, and compared with ``tests/support/vectors/*.json``.
-``HIVEMESH_VECTORS=write pytest tests/unit/mesh/test_vectors.py`` writes the files anew.
+Everything is made from fixed seeds, a fixed clock and fixed entropy, and compared with
+``tests/support/vectors/*.json``. ``HIVEMESH_VECTORS=write pytest tests/unit/mesh/test_vectors.py`` writes the files
+anew.
 """
 
 from __future__ import annotations

@@ -1,7 +1,8 @@
 """What holds for the record, the hook and the plugin of every agent's folder.
 
-``tests/support/vectors/hooks/NAME.json`` has the agent's inputs: ``calls``, each with the conditions of a line that must deny
-it and added to ``common``, and other ``events`` with fields of their reports. The first call runs ``make deploy``.
+``tests/support/vectors/hooks/NAME.json`` has the agent's inputs: ``calls``, each with the conditions of a line that
+must deny it and added to ``common``, and other ``events`` with fields of their reports. The first call runs ``make
+deploy``.
 """
 
 from __future__ import annotations

@@ -1,7 +1,7 @@
 """What the parts ``task`` and ``terminal`` of every agent's folder must do.
 
-``tests/support/vectors/tasks`` has the real output of each agent that takes no steps of jobs, for a run with five calls. The
-output of the others is tested in ``tests/unit/node/base/agents/test_event_stream.py``.
+``tests/support/vectors/tasks`` has the real output of each agent that takes no steps of jobs, for a run with five
+calls. The output of the others is tested in ``tests/unit/node/base/agents/test_event_stream.py``.
 """
 
 from __future__ import annotations

@@ -1,9 +1,9 @@
 """Processes on macOS, against a stand-in for its C library.
 
 The bytes are constructed: ``kinfo_proc`` from its fields as golang.org/x/sys generates them from Apple's headers
-(unix/ztypes_darwin_arm64.go). The values in them are from ``tests.support.fakes.mac``, which names the Macs' recordings. The
-names ``2.1.233`` and ``claude.exe``, and the paths beside them, are as users report them in anthropics/claude-code,
-issues 87199, 74641 and 50662.
+(unix/ztypes_darwin_arm64.go). The values in them are from ``tests.support.fakes.mac``, which names the Macs'
+recordings. The names ``2.1.233`` and ``claude.exe``, and the paths beside them, are as users report them in
+anthropics/claude-code, issues 87199, 74641 and 50662.
 """
 
 from __future__ import annotations
