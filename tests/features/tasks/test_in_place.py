@@ -35,9 +35,9 @@ def kept_tree(person: Person, top: Path) -> Path:
     return until("it is kept", lambda: list(person.mini.home.glob(f"repos/*/*.ws/tree/{top.name}.txt")))[0].parent
 
 
-def saved(person: Person) -> set[str]:
-    """Return the contents of the files that the worker has set aside."""
-    return {path.read_text() for path in person.mini.home.glob("undo/*/files/**/*") if path.is_file()}
+def saved(person: Person) -> dict[Path, str]:
+    """Return the files that the worker has set aside, with their contents."""
+    return {path: path.read_text() for path in person.mini.home.glob("undo/*/files/**/*") if path.is_file()}
 
 
 def test_modes_follow_those_at_home(person: Person, top: Path, monkeypatch: pytest.MonkeyPatch):
@@ -61,9 +61,11 @@ def test_a_file_that_was_changed_between_runs_is_saved_and_reset(person: Person,
     (kept_tree(person, top) / "data/deep/b").write_text("by hand")
     ran = person.sh(top, "cat data/deep/b")
     assert (ran.out, "changed between runs are reset: data/deep/b" in ran.err) == ("walrus-b", True)
-    assert "by hand" in saved(person)
+    assert "by hand" in saved(person).values()
 
 
 def test_the_sent_files_leave_before_a_run_without_them_and_are_never_saved_as_output(person: Person, top: Path):
+    earlier = saved(person)
+    person.sh(top, "echo made > data/c")
     assert person.files(top, "--no-ignored", "--fresh") == set()
-    assert saved(person).isdisjoint(DATA.values())
+    assert [text for path, text in saved(person).items() if path not in earlier] == ["made\n"]
