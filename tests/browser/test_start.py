@@ -1,4 +1,4 @@
-"""What the page sends to start an agent, continue it and keep its work, and how it shows a quota.
+"""The page's requests to start an agent, continue it and keep its work, and its display of a quota.
 
 The replies are given: tests/process/terminals/test_start_agents.py starts real agents by such requests.
 """

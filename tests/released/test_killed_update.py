@@ -44,7 +44,7 @@ trio.run(main)
 NOES = [False, ["notes.txt"]]
 """To the ignored files, and to a file."""
 RULE = 'deny command="make wipe" project=blog'
-"""What an accepted denial becomes, but only once the update is decided."""
+"""The migration of accepted denials, which waits until the update is decided."""
 TRIAL_POINTS = {
     "migrating": ("node/migrations/tasks_db.py", "    _split_answers(connection)"),
     "stamping": ("node/base/storage/restore_mark.py", "            put_stamp(database, starts)"),

@@ -1,4 +1,4 @@
-"""What rules, limits and a person's prompt do to a running session; with light agents and the real hook."""
+"""The effects of rules, limits and a person's prompt on a running session; with light agents and the real hook."""
 
 from __future__ import annotations
 

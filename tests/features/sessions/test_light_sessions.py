@@ -1,4 +1,4 @@
-"""What the node makes of a session's hooks, calls and transcript; light sessions stand for the agents."""
+"""The node's reading of a session's hooks, calls and transcript; light sessions stand for the agents."""
 
 from __future__ import annotations
 

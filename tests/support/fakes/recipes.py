@@ -1,4 +1,4 @@
-"""How each further agent runs against the scripted model of ``tests.support.fakes.models``, without an account.
+"""Recipes that run each further agent against the scripted model of ``models.py``, without an account.
 
 To test one more agent, pin it in ``.ci/run`` and add a recipe. In variables and files, ``@URL@`` stands for the model's
 address and ``@KEY@`` for a made-up key.

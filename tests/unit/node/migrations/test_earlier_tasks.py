@@ -1,4 +1,4 @@
-"""What the tasks and jobs of earlier releases left on a worker is still used, and by nobody else."""
+"""The leftovers of earlier releases' tasks and jobs on a worker are still used, and by nobody else."""
 
 from __future__ import annotations
 

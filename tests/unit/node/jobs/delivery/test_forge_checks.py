@@ -1,4 +1,4 @@
-"""What is read from a forge about the checks of a commit, and what it is sent for a draft."""
+"""A forge's checks of a commit, and the request that opens a draft."""
 
 from __future__ import annotations
 

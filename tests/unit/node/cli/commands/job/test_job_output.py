@@ -1,4 +1,4 @@
-"""What the commands of jobs print and ask, and how they exit, for a given reply of the node."""
+"""The output, questions and exit codes of the commands of jobs, for a given reply of the node."""
 
 from __future__ import annotations
 
