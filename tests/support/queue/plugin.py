@@ -5,6 +5,7 @@ PYTEST_DONT_REWRITE, since ``tests/conftest.py`` imports it before it is registe
 
 from __future__ import annotations
 
+import time
 from collections import Counter
 from collections.abc import Generator
 from pathlib import Path
@@ -39,13 +40,15 @@ PROMISES = (
 """The tests of promises that cross all rooms. They run again only after a time-out."""
 RERUNS_MAX = 3
 """With more failed tests than these, none runs again."""
+PROGRESS_S = 5
+"""Tests that take this long are listed as they end, so that a run which is killed shows how far it came."""
 HAS_PROBLEM = pytest.StashKey[bool]()
 """Set for a failure that no rerun excuses."""
 _TIMED_OUT = "timed out"
 
 
 def pytest_addoption(parser: pytest.Parser) -> None:
-    parser.addoption("--report", type=Path, metavar="FOLDER", help="write times.txt, failures.txt and rerun.txt there")
+    parser.addoption("--report", type=Path, metavar="FOLDER", help="write the progress, times and failures there")
 
 
 def pytest_configure(config: pytest.Config) -> None:
@@ -86,13 +89,16 @@ class _Report:
         self._config = config
         self._folder = config.invocation_params.dir / config.option.report
         self._times_s: Counter[str] = Counter()
+        self._running_s: Counter[str] = Counter()
+        self._begun_s = time.monotonic()
         self._failed: set[str] = set()
         self._folder.mkdir(parents=True, exist_ok=True)
-        for name in ("times.txt", "failures.txt", "rerun.txt"):
+        for name in ("progress.txt", "times.txt", "failures.txt", "rerun.txt"):
             (self._folder / name).write_text("")
 
     def pytest_runtest_logreport(self, report: pytest.TestReport) -> None:
         self._times_s[file_of(report.nodeid)] += report.duration
+        self._note_progress(report)
         if not report.failed:
             return
         self._failed.add(report.nodeid)
@@ -101,6 +107,17 @@ class _Report:
         # At once, since a pytest that is killed prints no failure.
         with (self._folder / "failures.txt").open("a") as file:
             file.write(f"FAILED {report.nodeid}\n{report.longreprtext}\n\n")
+
+    def _note_progress(self, report: pytest.TestReport) -> None:
+        self._running_s[report.nodeid] += report.duration
+        if report.when != "teardown":
+            return
+        time_s = self._running_s.pop(report.nodeid)
+        if time_s < PROGRESS_S:
+            return
+        minute = (time.monotonic() - self._begun_s) / 60
+        with (self._folder / "progress.txt").open("a") as file:
+            file.write(f"minute {minute:4.1f}: {time_s:3.0f} s  {report.nodeid}\n")
 
     def pytest_collectreport(self, report: pytest.CollectReport) -> None:
         if report.failed:
