@@ -5,7 +5,6 @@ from __future__ import annotations
 import os
 import posixpath
 import shlex
-from contextlib import suppress
 from dataclasses import dataclass, replace
 from functools import partial
 from itertools import product
@@ -316,10 +315,6 @@ async def _write_received(
     paths, worked = list(map(os.fsdecode, plan.seen)), (task.created_ms, task.ended_ms or task.created_ms)
     await _check_edits(tasks, call, gate, repository, top, paths, worked)
     copy = await write_artifacts(context, task, top, received.files, plan)
-    if paths:
-        with suppress(OSError):
-            period = range(os.lstat(top / paths[0]).st_mtime_ns, os.lstat(top / paths[-1]).st_ctime_ns + 1)
-            context.builds.fetched_ns.append(period)
     return {
         "task": task.text_id,
         "top": str(top),

@@ -8,24 +8,21 @@ from __future__ import annotations
 import os
 import re
 import shlex
-from collections.abc import Collection, Iterator, Mapping, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from contextlib import suppress
-from dataclasses import asdict, dataclass, replace
+from dataclasses import asdict, dataclass
 from pathlib import Path
 from typing import cast
 
 import trio
-from trio.to_thread import run_sync
 
 from mesh.base.errors import MeshError
-from mesh.base.names import TaskId
 from mesh.base.printable import escaped_exactly
 from node.base import replies
 from node.base.git.repository import find_repository
 from node.base.messages.ignored import IgnoredFiles
 from node.base.operations.call import Call
 from node.base.operations.protocol import NOTE
-from node.tasks.environment.languages import only_reads
 from node.tasks.requester.clone_answer import is_first_note
 from node.tasks.requester.folder_notes import is_news_in_folder, not_sent_notes
 from node.tasks.requester.ignored_here import (
@@ -40,7 +37,7 @@ from node.tasks.requester.receive_packages import other_packages
 from node.tasks.requester.request import SubmittedTask
 from node.tasks.requester.told_notes import Told, ToldNotes
 from node.tasks.requester.whole_folder import is_build_folder
-from node.tasks.state.builds import is_configured_build, last_writes
+from node.tasks.state.builds import is_configured_build
 from node.tasks.state.context import TaskContext
 from node.tasks.state.differences import Difference, Files, OtherPackage, compare, compare_parts
 from node.tasks.state.left_output import parents
@@ -76,73 +73,6 @@ _WORDS = {
     "other": "ignored, and also not the same on {}",
 }
 _SENTENCE_END = re.compile(r"(?<=\.) ")
-
-
-@dataclass(frozen=True, slots=True)
-class OlderBuild:
-    """A build of a workspace of which there is a newer one, which is in the work tree if ``is_here``.
-
-    It ``may_be_current`` if it was made from the run's files, or by the run's command, which then had nothing to do.
-    """
-
-    path: str
-    is_here: bool
-    may_be_current: bool
-
-
-async def find_older_builds(context: TaskContext, task: Task, skipped: Collection[str]) -> list[OlderBuild]:
-    """Compare the builds that an ended task did not write, but for the ``skipped`` paths."""
-    if task.ignored is None or task.spec.workspace is None or task.spec.agent:
-        return []
-    inherited = {os.fsdecode(build.path): build for build in task.ignored.builds if build.task != task.key.task}
-    paths = [path for path in inherited if path not in skipped]
-    if only_reads(task.spec):
-        typed = os.fsdecode(b" ".join((task.spec.folder, *task.spec.argv)))
-        paths = [path for path in paths if os.path.basename(path) in typed]
-    if not paths:
-        return []
-    fetched = list(context.builds.fetched_ns)
-    top = Path(os.fsdecode(task.origin))
-    here_ns = await run_sync(last_writes, top, paths, lambda at_ns: not any(at_ns in period for period in fetched))
-    older = []
-    for path in paths:
-        build = inherited[path]
-        maker = context.store.get(replace(task.key, task=TaskId(build.task), attempt=1)) if build.task else None
-        if _is_same_step(maker, task):  # Its build tool had nothing to do.
-            continue
-        # A build is as old as its sources, and the worker's clock may differ from this one.
-        made_ms = maker.created_ms if maker else build.written_ms
-        here_ms = here_ns.get(path, 0) // 1_000_000
-        last_ms, last = context.builds.makers.get((task.spec.workspace.name, build.path), (0, task.key))
-        may_be_current = maker is not None and (
-            maker.spec.tree == task.spec.tree or typed_command(maker) == typed_command(task)
-        )
-        if here_ms > made_ms:
-            older.append(OlderBuild(path, is_here=True, may_be_current=may_be_current))
-        elif last_ms > made_ms and last.task != build.task and not _is_same_step(maker, context.store.get(last)):
-            older.append(OlderBuild(path, is_here=False, may_be_current=may_be_current))
-    return older
-
-
-async def find_missing_builds(task: Task) -> list[Difference]:
-    """List the builds that an ended task inherited from earlier runs, and that the work tree lacks."""
-    builds = task.ignored.builds if task.ignored else ()
-    inherited = [os.fsdecode(build.path) for build in builds if build.task != task.key.task]
-    top = os.fsdecode(task.origin)
-    missing = await run_sync(lambda: [path for path in inherited if not os.path.lexists(f"{top}/{path}")])
-    return [Difference("only_there", path, 1) for path in missing]
-
-
-def _is_same_step(first: Task | None, second: Task | None) -> bool:
-    """Check for one command on the same files, as on several machines or in several parts."""
-    if first is None or second is None:
-        return False
-    return first.spec.tree == second.spec.tree and typed_command(first) == typed_command(second)
-
-
-def typed_command(task: Task) -> tuple[bytes, ...]:
-    """Return a task's command without the number of its part."""
-    return tuple(word for word in task.spec.argv if not word.startswith(b"HIVEMESH_SHARD"))
 
 
 async def find_unsent_variables(context: TaskContext, task: Task, names: Sequence[str], told: Told) -> list[str]:
@@ -217,11 +147,6 @@ class RunNotes:
         is_complete = task.ignored is not None or not task.is_warm
         packages, of_packages = await self._packages(task)
         result = shown | {"differences": _differences_json(differences, packages, is_complete=is_complete)}
-        older = await find_older_builds(self.context, task, {*(start.unsent or ()), *_sent_names(task)})
-        if start.not_in_folder is not None:  # The others were sent.
-            older = [build for build in older if not {build.path, f"{build.path}/"}.isdisjoint(start.not_in_folder)]
-        if result["differences"] is not None:
-            result["differences"]["older_builds"] = [escaped_exactly(build.path) for build in older]
         if not self.call.flag("in_words"):
             return result
         _offer_single_files(task, result["left"] or {})
@@ -244,13 +169,6 @@ class RunNotes:
             notes.append(of_packages)
         if task.state != "cancelled":
             notes += [note for note in place_notes(task, self._name(task)) if await self._is_first(task, note)]
-        # At least once for each command, or a lint would use up the line that the tests need.
-        command = typed_command(task)
-        older = [build for build in older if not build.may_be_current or told.is_new((command, build)) or has_failed]
-        if older:
-            notes.append(self._of_builds(task, older))
-        missing = await find_missing_builds(task) if start.not_in_folder is not None else []
-        notes += self._sentences(task, [one for one in missing if told.is_new(one) or has_failed])
         if not is_complete and (told.is_new("incomplete") or has_failed):
             notes.append(f"ignored files on {self._name(task)} are not compared")
         if task.spec.workspace:
@@ -315,11 +233,6 @@ class RunNotes:
             environments = ["Python environment" if os.path.isabs(path) else path for path in environments]
         places = ", ".join(dict.fromkeys(environments))
         return others, escaped_exactly(f"packages on {self._name(task)} differ from your {places}: {named}")
-
-    def _of_builds(self, task: Task, older: Sequence[OlderBuild]) -> str:
-        places = sorted({"here" if build.is_here else "in another workspace" for build in older})
-        names = ", ".join(escaped_exactly(build.path) for build in older)
-        return f"older build on {self._name(task)} than {' and '.join(places)}: {names}; this run did not build it"
 
     def _compares(self, task: Task) -> bool:
         # An agent that may read a person's task need not be allowed to list that work tree.

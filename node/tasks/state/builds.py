@@ -111,11 +111,9 @@ class KnownBuilds:
 
     Attributes:
         makers: The last task that wrote each build, by the work tree's name for workspaces and the path.
-        fetched_ns: The periods in which ``apply --artifact`` wrote files, which were therefore not built here.
     """
 
     makers: dict[tuple[bytes, bytes], tuple[int, Key]] = field(default_factory=dict)
-    fetched_ns: deque[range] = field(default_factory=lambda: deque(maxlen=64))
 
     def note_report(self, task: Task) -> None:
         """Remember the builds that a requested task wrote."""
