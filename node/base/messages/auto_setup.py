@@ -4,13 +4,15 @@ toolchains.
 
 from __future__ import annotations
 
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from typing import Annotated
 
-from mesh.base.codec import Count, Size, added_later
+from mesh.base.codec import LATER, Count, Size, added_later
 
 AUTO_SETUP = "auto_setup"
 """Reason of the refusal of a task about whose setup a person must be asked first."""
+NO_INSTALLER = "no_installer"
+"""Reason of a task whose worker lacks the tool that installs what its command needs."""
 INSTALLS_MAX = 8
 """Installs of one task; further lock files and manifests are ignored."""
 INSTALL_BYTES_MAX = 700
@@ -30,6 +32,7 @@ class Install:
         is_locked: A lock file decides the versions.
         may_fail: The task's command runs even if this fails.
         is_repeated: It builds the project into the cached folders, so that part runs in every new checkout.
+        is_deferred: The task's command does not need it, so it waits for one that does.
     """
 
     tool: Annotated[str, Size(1, 32)]
@@ -38,6 +41,8 @@ class Install:
     is_locked: bool = True
     may_fail: bool = False
     is_repeated: bool = False
+    # The key of a setup is made from the repr, and all commands share a workspace's dependencies.
+    is_deferred: bool = field(default=False, repr=False, metadata=LATER)
 
     def __str__(self) -> str:
         return f"{self.command} (in {self.folder})" if self.folder else self.command

@@ -45,5 +45,6 @@ def why_moved(reason: str) -> str:
         "expelled": "removed",
         "unreachable": "not reachable",
         "not_found": "it lacks the program",
+        "no_installer": "it lacks the tool that installs the dependencies",
     }
     return words.get(reason, f"refused: {reason.replace('_', ' ')}")

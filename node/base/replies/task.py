@@ -218,7 +218,7 @@ class Task(_With, total=False):
     reason: Annotated[
         str | None,
         "A fixed word that explains the state, such as `exit`, `signal`, `not_found`, `not_executable`, "
-        "`no_folder`, `setup`, "
+        "`no_folder`, `no_installer`, `setup`, "
         "`timeout`, `cancelled`, `partition`, `denied`, `unanswered`, `unreachable`, `policy`, `other_person`, "
         "`interrupted`, `withdrawn`, "
         "`superseded`, `lease`, `unheard`, `env_lost`, `declined`, `cpu`, `memory`, `processes`, `disk`, "

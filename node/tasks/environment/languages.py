@@ -76,7 +76,8 @@ def usable_programs(top: Path, paths: Iterable[str]) -> set[str]:
 
 def installed_languages(spec: TaskSpec) -> set[str]:
     """Return the languages of a task's installs."""
-    return set(map(language_of, spec.auto_setup.installs if spec.auto_setup else ()))
+    installs = spec.auto_setup.installs if spec.auto_setup else ()
+    return {language_of(install) for install in installs if not install.is_deferred}
 
 
 def used_languages(spec: TaskSpec) -> set[str]:

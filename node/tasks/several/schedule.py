@@ -6,6 +6,7 @@ import heapq
 from dataclasses import dataclass, field
 from statistics import fmean
 
+from node.base.messages.auto_setup import NO_INSTALLER
 from node.base.messages.place import NO_FOLDER
 from node.tasks.state.env_values import ENV_LOST
 from node.tasks.state.task import Task
@@ -14,7 +15,7 @@ WAIT_S_MAX = 3.0
 """Time for which a part may wait on one machine, as for a slot or an approval, while another machine has no work."""
 OVERDUE_FACTOR = 2.0
 """A part that takes this many times as long as its machine's earlier ones may hang, so nothing is left to its lane."""
-_BEFORE_COMMAND = ("unreachable", "setup", "checkout", ENV_LOST, NO_FOLDER)
+_BEFORE_COMMAND = ("unreachable", "setup", "checkout", ENV_LOST, NO_FOLDER, NO_INSTALLER)
 """Reasons of failed tasks that prove that the command did not run. An internal error proves nothing."""
 
 

@@ -21,6 +21,7 @@ from node.base import replies
 from node.base.agents.prompt_text import as_written
 from node.base.config.policy_rules import NO_CAPS, TaskCaps
 from node.base.messages.agents import AgentReport
+from node.base.messages.auto_setup import NO_INSTALLER
 from node.base.messages.ignored import IgnoredFiles
 from node.base.messages.output import LeftOutput
 from node.base.messages.tasks import (
@@ -245,11 +246,14 @@ class Task:
 
     @property
     def missing_program(self) -> bytes:
-        """The program for lack of which the command has not started; else empty. A file of its tree does not count."""
-        if not (self.never_started and self.reason == "not_found" and self.spec.argv):
+        """The program that has not started, since the worker lacks it or its installer; else empty.
+
+        A missing file of its tree does not count.
+        """
+        if not (self.never_started and self.reason in ("not_found", NO_INSTALLER) and self.spec.argv):
             return b""
         program = program_words(self.spec.argv)[0]
-        return b"" if program.find(b"/") > 0 else program
+        return b"" if program.find(b"/") > 0 and self.reason == "not_found" else program
 
     @property
     def is_echo(self) -> bool:
@@ -408,7 +412,11 @@ def task_json(task: Task, name_of: Callable[[NodeId], str]) -> replies.Task:
         "gpu": task.spec.access.gpu,
         "reach": sorted({*task.spec.access.ports, *task.spec.access.optional_ports}),
         "env": list(task.spec.env),
-        "auto_setup": [{"tool": one.tool, "folder": one.folder, "command": one.command} for one in auto_setup.installs]
+        "auto_setup": [
+            {"tool": one.tool, "folder": one.folder, "command": one.command}
+            for one in auto_setup.installs
+            if not one.is_deferred
+        ]
         if (auto_setup := task.spec.auto_setup)
         else None,
         "workspace": None if task.spec.workspace and task.exit_code is None else "warm" if task.is_warm else "fresh",

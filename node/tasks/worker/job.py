@@ -19,6 +19,7 @@ from node.base.agents.registry import get_agent
 from node.base.config.run_settings import DISK_BYTES_MAX, RunSettings
 from node.base.config.sandbox_paths import is_below
 from node.base.config.task_environment import task_environment
+from node.base.messages.auto_setup import NO_INSTALLER
 from node.base.messages.tasks import KIND_INPUT, KIND_RUN, KIND_TTY, NO_LIMIT_S, has_result, has_setup, program_words
 from node.base.system.files import inner_place, opened_folder
 from node.tasks.agent.denied_hosts import denied_hosts, lines_of_task
@@ -108,7 +109,8 @@ def build_job_spec(
         The job.
 
     Raises:
-        Refused: The task must run in a sandbox and this machine has none, or its variables are lost.
+        Refused: The task must run in a sandbox and this machine has none, its variables are lost, or an install
+            that it needs lacks its tool.
     """
     folder, settings = context.folder_of(task.key), context.settings
     cwd = start_folder(folder / "tree", task.spec.folder)
@@ -119,6 +121,8 @@ def build_job_spec(
         context.environment, task=task.text_id, home=str(folder / "home"), temporary=temporary, user=context.user
     )
     project = load_environment(folder)
+    if project.refusal:
+        raise Refused(project.refusal, reason=NO_INSTALLER)
     after = build_collect_step(context, task, env) if has_result(task.spec) else None
     variables = {**_own_variables(context, task), **take_sent_variables(context, task)}
     tree, home = (Path(_stable_tree(task)), INSIDE_HOME) if context.has_mounts else (folder / "tree", env["HOME"])
@@ -472,7 +476,7 @@ def build_setup_step(context: TaskContext, task: Task, setup: SetupState, env: M
         project.keep if setup.entry else (),
         "" if setup.ready else kept,
         (settings.disk_bytes_max or DISK_BYTES_MAX) // 4,
-        setup.again or project.installs,
+        setup.again or project.needed,
         may_fail=_setup_may_fail(task),
         # A check shares its home with its setup, so it may pass where a step's agent cannot work.
         watches_home=task.spec.step is not None and bool(setup.entry) and has_own_setup(task),

@@ -26,7 +26,7 @@ from mesh.base.names import project_name
 from node.base.config.sandbox_paths import refused_path
 from node.base.config.task_environment import PATH_FALLBACK
 from node.base.messages.auto_setup import Install
-from node.base.messages.tasks import SETUP_PATH, has_setup, program_words
+from node.base.messages.tasks import SETUP_PATH, TaskSpec, has_setup, program_words
 from node.base.system.files import inner_place, opened_folder, read_plain
 from node.base.system.open_at import open_file
 from node.hooks.gate.read_only import PROGRAMS as READING_PROGRAMS
@@ -34,6 +34,7 @@ from node.tasks.environment.detect import upwards
 from node.tasks.environment.installers import INSTALLERS, NODE, PNPM_STORE, PROJECT_PROGRAMS, PYTHON, Installer
 from node.tasks.environment.languages import LANGUAGES, only_reads
 from node.tasks.environment.left_out import is_needless, left_out_notes
+from node.tasks.environment.needs import is_required
 from node.tasks.environment.pins import PIN_FILES, UNREADABLE, Pin, find_pin_untrusted
 from node.tasks.environment.registries import java_settings, read_registries
 from node.tasks.environment.toolchains import PROGRAMS_OF, TITLES, find_toolchains, pin_note
@@ -103,6 +104,7 @@ class ProjectEnvironment:
         versions: Sentences about a Python or Node that is not the pinned or usual one.
         missing: The languages for which these name a missing version.
         wrapped: The programs that the scripts in WRAPPERS start, by name.
+        refusal: The reason for which the command must not start: an install that it needs lacks its tool.
     """
 
     path: str = ""
@@ -118,6 +120,12 @@ class ProjectEnvironment:
     versions: list[str] = field(default_factory=list)
     missing: list[str] = field(default_factory=list)
     wrapped: dict[str, str] = field(default_factory=dict)
+    refusal: str = ""
+
+    @property
+    def needed(self) -> list[Install]:
+        """The installs that a new setup runs."""
+        return [install for install in self.installs if not install.is_deferred]
 
     def variables(self, env: Mapping[str, str], home: str) -> dict[str, str]:
         """Add this to a task's variables; ``home`` is its home as it sees it."""
@@ -314,14 +322,13 @@ def _prepare(context: TaskContext, task: Task, read: Read, is_mine: bool) -> Pro
         path = visible_path(context, path, [*project.binds, *shown_binds(context)])
     if spec.auto_setup is not None:
         program = posixpath.basename(_program(task))
-        # A job's check must notice a step that broke the install.
-        installs = (
-            replace(one, may_fail=True) if spec.step is None and is_needless(one, program) else one
-            for one in spec.auto_setup.installs
-        )
-        _add_installs(project, installs, path, context.directory.me.name)
-        if spec.step is not None:
+        _add_installs(project, spec, path, context.directory.me.name)
+        if spec.step is not None:  # A job's check must notice a step that broke the install.
             _add_builds(project)
+        else:
+            project.installs = [
+                replace(one, may_fail=True) if is_needless(one, program) else one for one in project.installs
+            ]
         if spec.access.as_me:  # The user's own store has most packages already.
             project.env = {name: value for name, value in project.env.items() if name not in PNPM_STORE}
         if not (is_own or only_reads(spec)):
@@ -423,20 +430,19 @@ def _differs(shell: UserShell, language: str, pin: Pin | None) -> bool:
     return pin is not None and (usual is None or pin.fit(usual.version, usual.lts) < 2)
 
 
-def _add_installs(project: ProjectEnvironment, installs: Iterable[Install], path: str, machine: str) -> None:
-    """Add the installs whose tools are on a PATH. A missing tool stops nothing, since the command may not need that
-    language.
-    """
-    for install in installs:
-        installer, word = INSTALLERS.get(install.tool), install.command.partition(" ")[0]
-        needed = [installer.program, *[word] * (word in ("mvn", "gradle"))] if installer else []
-        if missing := next((name for name in needed if not shutil.which(name, path=path)), ""):
-            advice = f"; there: {installer.get}" if installer and installer.get else ""
-            project.skipped.append(
-                f"the {install.tool} dependencies{install.folder and f' of {install.folder}'} were not installed: "
-                f"the task has no {missing} on {machine}{advice}. "
-            )
-            continue
+def _add_installs(project: ProjectEnvironment, spec: TaskSpec, path: str, machine: str) -> None:
+    """Add the installs whose tools are on a PATH, and say what the others lack."""
+    lacks = {one: _lack_of(one, path, machine) for one in (spec.auto_setup.installs if spec.auto_setup else ())}
+    possible = [install for install, lack in lacks.items() if not lack]
+    for install, lack in lacks.items():
+        what = f"the {install.tool} dependencies{install.folder and f' of {install.folder}'}"
+        if lack and is_required(install, spec, possible):
+            project.refusal = f"{what} cannot be installed: {lack}; to go without them, add --no-setup"
+        elif lack and not install.is_deferred:
+            project.skipped.append(f"{what} were not installed: {lack}. ")
+    if all(install.is_deferred for install in possible):
+        return
+    for install in possible:
         if (
             "UV_NO_SYNC" in project.env
             and (options := install.command.removeprefix(INSTALLERS["uv"].command)) != install.command
@@ -446,6 +452,15 @@ def _add_installs(project: ProjectEnvironment, installs: Iterable[Install], path
         for used in _installers_of(install):
             project.keep += [name for name in used.kept if name not in project.keep]
             project.env |= used.env
+
+
+def _lack_of(install: Install, path: str, machine: str) -> str:
+    """Name the program that an install does not find on a PATH, and how to get it; empty if it finds all."""
+    installer, word = INSTALLERS.get(install.tool), install.command.partition(" ")[0]
+    needed = [installer.program, *[word] * (word in ("mvn", "gradle"))] if installer else []
+    missing = next((name for name in needed if not shutil.which(name, path=path)), "")
+    advice = f"; there: {installer.get}" if installer and installer.get else ""
+    return missing and f"the task has no {missing} on {machine}{advice}"
 
 
 def _add_builds(project: ProjectEnvironment) -> None:

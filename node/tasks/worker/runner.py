@@ -21,6 +21,7 @@ from mesh.base.errors import OurFault, Refused
 from mesh.base.names import NodeId, base32
 from mesh.base.printable import truncate
 from node.base.git.unpack import check_out
+from node.base.messages.auto_setup import NO_INSTALLER
 from node.base.messages.ignored import IgnoredFiles
 from node.base.messages.place import NO_FOLDER
 from node.base.messages.tasks import has_result
@@ -239,7 +240,7 @@ class TaskRunner:
             reason = fault.cause
             if reason == "checkout" and (mirror := context.mirror_of(task)) is not None:
                 mirror.mark_damaged()
-            if reason == NO_FOLDER:
+            if reason in (NO_FOLDER, NO_INSTALLER):
                 self.workspaces.keep_unused(key, self._setups[key])
             await self._settle(key, CannotStart(reason, fault.message))
             return

@@ -179,11 +179,13 @@ async def restore_setup(context: TaskContext, task: Task, after_ns: int = 0) -> 
     if mirror is None or has_siblings(task):
         return SetupState(None, False, key=key)
     step = task.spec.step
-    shared, *with_fewer = (mirror.folder.with_name(f"{mirror.name}-{name}.env") for name in _entry_names(task, key))
+    of_entry = _entry_key(key, project)
+    names = _entry_names(task, of_entry)
+    shared, *with_fewer = (mirror.folder.with_name(f"{mirror.name}-{name}.env") for name in names)
     own = shared
     if task.spec.access.isolated or (step is not None and not step.shares_setup):
-        own = _entry_of(shared, mirror.name, key, str(task.spec.tree))
-    of_job = (_entry_of(shared, mirror.name, key, commit) for commit in (step.setups_of if step else ()))
+        own = _entry_of(shared, mirror.name, of_entry, str(task.spec.tree))
+    of_job = (_entry_of(shared, mirror.name, of_entry, commit) for commit in (step.setups_of if step else ()))
     entries = [own, *of_job, shared]
     entry = next((one for one in (*entries, *with_fewer) if (one / "files").is_dir()), shared)
     if (task.spec.workspace and task.spec.workspace.is_fresh) or (step and step.without_cache):
@@ -208,6 +210,12 @@ async def restore_setup(context: TaskContext, task: Task, after_ns: int = 0) -> 
 def sent_names(task: Task) -> list[str]:
     """List the paths that a task gets by ``--with``."""
     return task.spec.extra_files.names if task.spec.extra_files else []
+
+
+def _entry_key(key: str, project: ProjectEnvironment) -> str:
+    """Tell an entry that lacks some installs from the whole one. A workspace gains them later, and keeps its key."""
+    deferred = [name_of(install) for install in project.installs if install.is_deferred]
+    return base32(digest(ascii((key, deferred)).encode(), size=16, person=b"hivemesh-setup")) if deferred else key
 
 
 def _entry_names(task: Task, key: str) -> list[str]:
@@ -261,7 +269,7 @@ def _restore(
                 reasons[install] = "this is a new checkout of a project that the install builds"
         if any(os.path.basename(path) == "target" for path in places):
             _date_changed_files(changed)
-        return renew(changed, project.installs, [path for path in places if not path.startswith("~/")], reasons)
+        return renew(changed, project.needed, [path for path in places if not path.startswith("~/")], reasons)
 
 
 def _load_record(place: Path, project: ProjectEnvironment, *, is_marked: bool) -> SetupRecord:
@@ -316,7 +324,11 @@ async def resume_setup(
             _check_own_setup(task, project, changed, record, tree, {path: path for path in installed})
             lasting = placed_in_tree(folder).keys() - changed.changed if is_whole else set()
             reasons = _carry_record(folder, project, record, changed, sources, set(changed.files) - lasting)
-            return renew(changed, project.installs, installed, reasons)
+            done = {name for name, outcome in record.outcomes.items() if not outcome.has_failed}
+            # A deferred install that has run here is kept up to date, since a script may use it.
+            due = [one for one in project.installs if not one.is_deferred or name_of(one) in done]
+            new = [one for one in due if record.outcomes and name_of(one) not in record.outcomes]
+            return (*renew(changed, [one for one in due if one not in new], installed, reasons), *new)
 
     return await trio.to_thread.run_sync(resume)
 
@@ -332,7 +344,7 @@ async def restart_setup(
     elif manifest := find_changed_manifest(before, sources):
         reason = f"{escaped_exactly(manifest)} changed"
     SetupRecord(sources).save(folder / "kept")
-    return await trio.to_thread.run_sync(install_afresh, folder / "tree", sources, project.installs, reason)
+    return await trio.to_thread.run_sync(install_afresh, folder / "tree", sources, project.needed, reason)
 
 
 def keep_record(folder: Path) -> None:
@@ -700,7 +712,9 @@ def _move_into_place(kept: int, tree: int, home: int, keep: Collection[str]) -> 
 
 
 def save_setup(folder: Path, setup: SetupState, *, sandboxed: bool) -> None:
-    """Save what a task's setup script made to the cache, before the task's folder is deleted; an existing entry stays.
+    """Save what a task's setup script made to the cache, before the task's folder is deleted.
+
+    An existing entry stays, unless its failed install has now succeeded; then the next setup makes a whole one.
 
     Args:
         folder: The task's folder.
@@ -708,6 +722,8 @@ def save_setup(folder: Path, setup: SetupState, *, sandboxed: bool) -> None:
         sandboxed: The script ran in a sandbox, where paths are the same for every task.
     """
     made = folder / "kept" / "files"
+    if setup.entry and setup.ready and setup.again and _has_failure(made) and not _has_failure(folder / "kept"):
+        set_aside(setup.entry)
     if setup.entry is None or setup.ready or made.is_symlink() or not made.is_dir():
         return
     with suppress(OSError):
@@ -717,6 +733,10 @@ def save_setup(folder: Path, setup: SetupState, *, sandboxed: bool) -> None:
         if not sandboxed:
             (setup.entry / ROOT).write_bytes(os.fsencode(setup.folder or folder))
         made.rename(setup.entry / "files")
+
+
+def _has_failure(place: Path) -> bool:
+    return any(outcome.has_failed for outcome in SetupRecord.load(place).outcomes.values())
 
 
 async def prepare_spare(context: TaskContext, setup: SetupState) -> None:

@@ -184,6 +184,8 @@ def renew(
         installer = INSTALLERS.get(install.tool)
         own = [one for one in stale if installer and _install_of(one, installs) == install]
         form = installer.again if installer else "{}"
+        if reasons[install] == FAILED and not install.may_fail:  # This command does not build what that one left.
+            form = form or "{}"
         if own:
             _delete(tree.at, (path for one in own for path in one.files if path not in tree.files))
             again.append(_reinstall(install, form, own))

@@ -154,6 +154,7 @@ class Workspaces:
         taken_ns = time.monotonic_ns()
         missed = await self._changed_in(others, lasting)
         tree, note, state, setup = self._tree(task), "", None, None
+        is_retry = await self._give_up_unused(name, tree)
         if (self._place(name) / "git").exists():
             try:
                 state, setup = await self._reuse(task, tree, name, lasting)
@@ -175,6 +176,10 @@ class Workspaces:
             state = WorkspaceState(name, boot_id(), _tools(project), note=note, key=project.key, stamps=project.stamps)
             if await self._take_restored(task, tree, name) and setup is not None:
                 setup = replace(setup, entry=None)  # Files of a workspace must not shape the shared cache.
+            if setup is not None and not setup.ready:
+                state.owes_cache = setup.entry is not None and setup.is_shared
+                if is_retry:  # The caches may have a build of the earlier tree.
+                    setup = replace(setup, again=await restart_setup(self._context, task, project))
         state.setup, state.carried = setup.key if setup else "", list(self._context.settings.carry)
         if setup is not None and (setup.has_step or not state.is_warm):
             state.setup_saw = sent_names(task)
@@ -200,6 +205,21 @@ class Workspaces:
     def start_notice(self, task: Task) -> bytes:
         """Return the lines with which a task says that it lacks the output of an earlier one."""
         return take_start_notice(self._context, self._names(task)).encode() if self.is_wanted(task) else b""
+
+    async def _give_up_unused(self, name: str, tree: KeptTree) -> bool:
+        """Keep only the downloads of a workspace whose first setup did not finish, and return True if it was one.
+
+        Only a setup in a new checkout fills the cache.
+        """
+        place = self._place(name)
+        state = read_state(place)
+        if state is None or not state.owes_cache:
+            return False
+        if state.boot == boot_id():
+            with suppress(OSError):
+                await run_sync(files.move_folders, place / "home", tree.folder / "home", _CACHES)
+        discard_kept(place, "unusable")
+        return True
 
     def keep_unused(self, key: Key, setup: SetupState | None) -> None:
         """Keep the workspace of a task that will not start, unless it is new and still lacks its setup."""
@@ -542,6 +562,8 @@ class Workspaces:
             state.installed, state.repeats_installs = made
         if state.setup:
             await run_sync(keep_record, folder)
+        if is_set_up:
+            state.owes_cache = False
         if not is_set_up or len(await run_sync(find_states, tree.path, state.installed)) < len(state.installed):
             state.setup = ""
         state.installed = sorted(

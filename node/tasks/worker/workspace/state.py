@@ -49,6 +49,7 @@ class WorkspaceState:
         makers: For each of its builds, the id in hex of the last task that wrote it.
         has_in_place: Its last task left ignored files in the tree. Version 0.8.0, which would show them to any task,
             cannot read a state with this field, and so gives the workspace up.
+        owes_cache: Its first setup is to fill the shared cache, and has not finished; so no command has run in it.
     """
 
     name: str
@@ -78,6 +79,7 @@ class WorkspaceState:
     stamps: dict[str, str] = field(default_factory=dict)
     key: str = ""
     has_in_place: bool = False
+    owes_cache: bool = False
 
 
 def load_state(folder: Path) -> WorkspaceState | None:

@@ -139,9 +139,11 @@ async def test_another_persons_task_gets_no_toolchain_no_mirror_and_no_hint(tmp_
         two.mini.settings = dataclasses.replace(
             two.mini.settings, policy=(read_line(write_line("allow", person_text(ben.owner_name, ben.owner))),)
         )
-        over, output = await two.run(folder, "sh", "-c", "ls -A ~; uv", auto_setup=FORCED)
-        assert (over.exit_code, ".npmrc" in output, str(tmp_path) in over.detail) == (127, False, False)
+        over, output = await two.run(folder, "sh", "-c", "ls -A ~; which uv", auto_setup=FORCED)
+        assert (over.exit_code, ".npmrc" in output, str(tmp_path) in over.detail) == (1, False, False)
         assert over.detail.startswith("Note: the uv dependencies were not installed")
+        over, _ = await two.run(folder, "uv", auto_setup=FORCED)
+        assert (over.reason, str(tmp_path) in over.detail) == ("no_installer", False)
 
 
 async def test_a_hint_names_the_true_cause_and_no_folder_with_credentials(tmp_path: Path, registry: Registry):
