@@ -679,8 +679,13 @@ def request_of(call: Call, argv: list[str], member: Member, cluster: str, agent:
         shard=(1, 1) if call.flag("split") else None,
         compares=call.flag("compare"),
         without_folder=IN_TOP if agent else _without_folder(call),
-        shell=dict(pair.partition("=")[::2] for pair in call.texts("shell", count_max=16, bytes_max=ARGV_BYTES_MAX)),
+        shell=_variables(call, "shell"),
+        git_variables=_variables(call, "git_variables"),
     )
+
+
+def _variables(call: Call, name: str) -> dict[str, str]:
+    return dict(pair.partition("=")[::2] for pair in call.texts(name, count_max=16, bytes_max=ARGV_BYTES_MAX))
 
 
 def _without_folder(call: Call) -> int:

@@ -89,6 +89,16 @@ async def rest_fits(git: Git, sent: Path, commit: str, known: str) -> bool:
         return False
 
 
+async def branches_fit(git: Git, sent: Path, top: Path, commit: str, tips: Sequence[str]) -> bool:
+    """Return whether the commits of some branches fit into a pack beside a commit's history; raises GitFailed."""
+    revisions = [*tips, f"^{commit}"]
+    known, size = git.history_bytes.get(top / ".git", ("", 0))
+    if known != " ".join(revisions):
+        size = await _disk_usage(git, sent, revisions)
+        remember(git.history_bytes, top / ".git", (" ".join(revisions), size))
+    return fits(size + await estimate_history(git, sent, top, commit))
+
+
 async def _disk_usage(git: Git, sent: Path, revisions: Sequence[str], env: Mapping[str, str] = {}) -> int:
     args = ["rev-list", "--disk-usage", "--objects-edge-aggressive", *revisions, "--"]
     return int((await git.run(args, git_dir=sent, env=env)).split()[-1])

@@ -48,6 +48,11 @@ class IndexListing:
         paths = (line[self._tab + 1 :] for line in lines)
         return [path for path in paths if path.rpartition(b"/")[2] == name]
 
+    def differences(self, other: IndexListing) -> set[bytes]:
+        """Return the paths at which another index has other entries, whatever their marks."""
+        entries = {line[2:] for line in self._lines} ^ {line[2:] for line in other._lines}
+        return {entry.partition(b"\t")[2] for entry in entries}
+
     def heads(self, path: bytes) -> list[bytes]:
         """Return the head of a path's entry, or in a conflict that of each side."""
         lines = self._lines[bisect_left(self._paths, path) : bisect_right(self._paths, path)]

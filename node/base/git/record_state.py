@@ -17,12 +17,12 @@ from node.base.git.index import HIDDEN, IndexChanges, format_entries
 from node.base.git.repository import Repository, remember
 from node.base.git.state_commit import write_commit, write_state_commit
 from node.base.git.tree_refs import find_tree_refs
-from node.base.messages.git_state import Branch, CheckoutState, GitState
-from node.base.messages.transfer import BOUNDARY_MAX
+from node.base.messages.git_state import MERGE_HEAD, Branch, CheckoutState, GitState
+from node.base.messages.transfer import BOUNDARY_MAX, TreeRef
 
 _BRANCH = "%(objectname:short) %(upstream) %(upstream:remotename) %(upstream:remoteref) %(upstream:trackshort)"
 _UNFINISHED = {
-    "MERGE_HEAD": "merge",
+    MERGE_HEAD: "merge",
     "rebase-merge": "rebase",
     "rebase-apply": "rebase",
     "CHERRY_PICK_HEAD": "cherry-pick",
@@ -101,6 +101,7 @@ async def record_state(
     snapshot: SnapshotCommit,
     boundary: tuple[bytes, ...],
     history: History,
+    bases: Sequence[TreeRef],
 ) -> tuple[str, tuple[bytes, ...], list[str]]:
     """Write the state commit of a snapshot.
 
@@ -111,6 +112,7 @@ async def record_state(
         snapshot: Commit of the snapshot.
         boundary: Commits of the top repository whose parents are not sent.
         history: How much history is sent.
+        bases: The base branches of the top repository that are sent whole.
 
     Returns:
         The commit, which is empty if the state cannot be sent; the boundary of all histories; and notes on what git
@@ -125,20 +127,21 @@ async def record_state(
     stand_ins = [one.path for one in checkouts if one.repository.head and one.path not in ends]
     states = []
     for one in checkouts:
-        head, branch, refs = one.repository.head or "", one.branch, []
+        head, branch = one.repository.head or "", one.branch
+        refs = [] if one.path else list(bases)
         if one.path in stand_ins:
             if not (head := await _write_stand_in(git, sent, head, snapshot.dated_s)):
                 return "", boundary, [_COMMITTED + "this partial clone lacks files of HEAD"]
             branch = Branch(branch.ref, abbrev=branch.abbrev)
         elif head and one.path:
-            refs = await find_tree_refs(git, one.repository, head)
+            refs, _ = await find_tree_refs(git, one.repository, head)
         entries = format_entries(_hiding(one, stand_ins))
         states.append(CheckoutState(one.path, head, branch, entries, ends.get(one.path, ()), tuple(refs)))
     try:
         commit = write_state_commit(sent, GitState(tuple(states)), snapshot.commit, snapshot.tree, snapshot.dated_s)
     except PeerFault as fault:
         return "", boundary, [f"{_COMMITTED}the index cannot be sent: {fault.message}"]
-    return commit, boundary, _notes(top, stand_ins)
+    return commit, boundary, _notes(top, stand_ins, {ref.name for ref in bases})
 
 
 def _hiding(checkout: StagedCheckout, stand_ins: Sequence[bytes]) -> IndexChanges:
@@ -184,17 +187,17 @@ async def _write_stand_in(git: Git, sent: Path, head: str, dated_s: int) -> str:
     return write_commit(sent, tree, (), b"the files of %s" % head.encode(), dated_s)
 
 
-def _notes(top: StagedCheckout, without_history: Sequence[bytes]) -> list[str]:
+def _notes(top: StagedCheckout, without_history: Sequence[bytes], whole: set[str]) -> list[str]:
     notes = []
     if b"" in without_history:
         notes.append("without the history, HEAD there has the same files but another id")
-    elif top.is_behind:
+    elif top.is_behind and os.fsdecode(top.branch.upstream) not in whole:
         name = escaped_exactly(os.fsdecode(top.branch.upstream.removeprefix(b"refs/remotes/")))
         notes.append(f"{name} there lacks the commits that you have not merged")
     if any(without_history):
         notes.append("submodules sent without history have another HEAD there, and git status skips them")
     for file, operation in _UNFINISHED.items():
-        if (top.repository.git_dir / file).exists():
+        if file not in whole and (top.repository.git_dir / file).exists():
             notes.append(f"git there shows the files of your unfinished {operation}, but cannot continue it")
             break
     return notes

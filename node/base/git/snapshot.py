@@ -16,6 +16,7 @@ import shutil
 import tempfile
 import time
 from collections.abc import Awaitable, Callable, Collection, Iterable, Mapping
+from contextlib import suppress
 from dataclasses import dataclass, replace
 from functools import partial
 from itertools import accumulate
@@ -26,6 +27,7 @@ import trio
 from mesh.base.errors import Refused, write_fault
 from mesh.base.printable import escaped_exactly, first_few
 from node.base.git.bare import add_alternate, cut_history, link_large_objects, make_bare, object_id
+from node.base.git.base_branches import BaseScope, choose_bases
 from node.base.git.broken_links import BrokenLink, find_broken_links
 from node.base.git.command import Git, GitFailed, last_line
 from node.base.git.compression import NO_COMPRESSION, find_uncompressed
@@ -103,6 +105,7 @@ class Snapshot:
         withheld: The further files that stay here, or of which the committed version goes.
         indexes_ns: The ctimes of its indexes; the present time for one by which git could miss a write to a file.
         unsure: The files whose content or time may differ from that in another snapshot with the same indexes.
+        has_other_branches: It has commits that the history of HEAD lacks.
     """
 
     repository: Repository
@@ -123,6 +126,7 @@ class Snapshot:
     withheld: tuple[str, ...] = ()
     indexes_ns: tuple[int, ...] = ()
     unsure: Collection[bytes] = ()
+    has_other_branches: bool = False
 
 
 async def take_snapshot(
@@ -135,6 +139,8 @@ async def take_snapshot(
     earlier: Path | None = None,
     history: History = "all",
     keep_dirty: bool = False,
+    caller_index: Path | None = None,
+    base_scope: BaseScope = "none",
     find_known: Callable[[], str] | None = None,
     find_received: FindReceived | None = None,
     with_layout: bool = False,
@@ -155,6 +161,8 @@ async def take_snapshot(
         earlier: ``sent`` of an earlier snapshot of this repository; large objects in both are stored once.
         history: How much history is sent.
         keep_dirty: Also record the branch, HEAD and index; a ``ref`` has none.
+        caller_index: The index that is recorded in place of the repository's own, which still decides what is sent.
+        base_scope: The base branches that are recorded.
         find_known: Names a commit whose history the receiver has, or none; asked only if the whole is too large.
         find_received: Names the files that need no yes, because the receiver has their content.
         with_layout: Also find the empty folders and the broken links; a ``ref`` has none.
@@ -184,8 +192,9 @@ async def take_snapshot(
             parent, notes = await _choose_parent(
                 git, repository, sent, commit or repository.head, history, shallow, find_known
             )
-            async with storing_tree_refs(git, repository, parent, sent):
+            async with storing_tree_refs(git, repository, parent, sent) as found_bases:
                 await stage.prepare()
+                await stage.read_caller_index(caller_index)
                 environments = stage.leave_out(is_environment) if is_environment else ()
                 left_out: tuple[str, ...] = ()
                 reverted: tuple[str, ...] = ()
@@ -213,8 +222,13 @@ async def take_snapshot(
                 boundary = tuple(sorted({*boundary, *shallow}))
             if shared:
                 await _delete_unneeded(git, sent, taken, shared)
+            bases = []
             if keep_dirty:
-                git_state, boundary, differences = await record_state(git, sent, checkouts, made, boundary, history)
+                bases = await choose_bases(git, sent, repository, parent, found_bases, base_scope, history)
+                tips = [base.tip for base in bases]
+                git_state, boundary, differences = await record_state(
+                    git, sent, checkouts, made, boundary, history, tips
+                )
                 notes += differences
             setup = await setup_in(git, sent, taken) if stage.has(SETUP_PATH) else b""
             if not setup and (repository.top / SETUP_PATH).is_symlink() and stage.has(SETUP_PATH):
@@ -230,6 +244,7 @@ async def take_snapshot(
                 withheld=tuple(choice.withheld),
                 indexes_ns=tuple(stage.index_times()),
                 unsure=stage.list_unsure(),
+                has_other_branches=not all(base.is_merged for base in bases),
             )
             if not with_layout or commit:
                 if left_out:
@@ -384,6 +399,7 @@ class _Stage:
         self._in_lfs: list[bytes] = []
         self._unfiltered: list[bytes] = []
         self._listed = IndexListing()
+        self._restaged: dict[bytes, list[bytes]] = {}
         self._index_ns = time.time_ns()  # No cache has this key.
         self._is_sparse = False
         self._changed: dict[bytes, bytes] = {}
@@ -441,6 +457,18 @@ class _Stage:
             )
         for path, recorded in links.items():
             await self._add_submodule(path, recorded)
+
+    async def read_caller_index(self, index: Path | None) -> None:
+        """Note the heads of another index at the paths where it differs; call it after :meth:`prepare`."""
+        if index is None:
+            return
+        copy = self._folder / "caller-index"
+        with suppress(FileNotFoundError):  # The commit has ended, and the own index has taken its place.
+            shutil.copyfile(index, copy)
+            listing = ["ls-files", "-s", "-v", "-z"]
+            env = {"GIT_INDEX_FILE": str(copy)}
+            listed = IndexListing(await self._git.run(listing, cwd=self._repository.top, env=env))
+            self._restaged = {path: listed.heads(path) for path in listed.differences(self._listed)}
 
     async def _list_files(self) -> IndexListing:
         self._listed = IndexListing(await self._run("ls-files", "-s", "-v", "-z"))
@@ -644,7 +672,7 @@ class _Stage:
 
     async def list_edited(self) -> list[str]:
         """List the tracked files of this repository and its submodules that differ from HEAD, or in the index."""
-        paths = list(map(os.fsdecode, sorted({*await self._list_committed(), *self._changed})))
+        paths = list(map(os.fsdecode, sorted({*await self._list_committed(), *self._changed, *self._restaged})))
         for folder, stage in self._below.items():
             paths += [f"{os.fsdecode(folder)}/{path}" for path in await stage.list_edited()]
         return paths
@@ -775,14 +803,14 @@ class _Stage:
         return found
 
     async def _index_changes(self) -> IndexChanges:
-        """List the entries of the user's index at the paths that were staged differently for the snapshot."""
+        """List the entries of the caller's index at the paths that were staged differently for the snapshot."""
         in_lfs = set(self._in_lfs).difference(self._pointers, self._untracked)
         # Git here shows no change of these, but without the user's filters and marks it would there.
         unseen = {*in_lfs, *self._local, *self._unfetched, *(one for one in self._reread if not self._on_disk(one))}
         tags = dict.fromkeys(unseen, HIDDEN)
         tags |= dict.fromkeys((*self._changed, *self._listed.conflicts, *self._below, *self._absent), CACHED)
         for path in self._changed:
-            if path in self._reverted:
+            if path in self._reverted or path in self._restaged:
                 continue
             if path in in_lfs:
                 file, pointer = self._repository.top / os.fsdecode(path), self._listed.object_id(path).decode()
@@ -792,13 +820,28 @@ class _Stage:
             if path in in_lfs or path in self._under_filter:
                 self._unfiltered.append(path)
         tags |= dict.fromkeys(await self._list_intended(), INTENDED)
+        tags |= {path: HIDDEN if path in unseen else CACHED for path in self._restaged}
+        restaged = self._restaged | await self._heads_of_unsent()
         changes: IndexChanges = {path: [] for path in self._untracked}
         for path, tag in tags.items():
             if path in self._reverted:  # The user's index may have the changes that stay here.
                 continue
-            fields = (head.decode().split() for head in self._listed.heads(path))
+            heads = restaged[path] if path in restaged else self._listed.heads(path)
+            fields = (head.decode().split() for head in heads)
             changes[path] = [IndexEntry(tag, int(mode, 8), one, int(stage)) for mode, one, stage in fields]
         return changes
+
+    async def _heads_of_unsent(self) -> dict[bytes, list[bytes]]:
+        """Return the committed heads of the files that only the caller's index has, and that are not sent."""
+        unsent = {path for path in self._restaged if not self._listed.heads(path)}.difference(self._untracked)
+        heads: dict[bytes, list[bytes]] = {path: [] for path in unsent}
+        if unsent and self._repository.head:
+            for entry in (await self._run("ls-tree", "-r", "-z", self._repository.head)).split(b"\0"):
+                head, _, path = entry.partition(b"\t")
+                if path in unsent:
+                    mode, _, committed = head.split()
+                    heads[path] = [b"%s %s 0" % (mode, committed)]
+        return heads
 
     async def _list_intended(self) -> set[bytes]:
         """List the entries that ``git add -N`` made. Once its file is deleted, one looks like a staged empty file."""

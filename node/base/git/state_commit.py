@@ -1,8 +1,8 @@
 """State commit: carries a git state, and the objects that it names, in the pack of a snapshot.
 
 It has the snapshot's tree, so it is sent, checked and cached in the snapshot's place. Its message is the state. Its
-parents are the HEADs, the snapshot, and a commit with the staged files. No result descends from it, so it never enters
-the user's repository.
+parents are the HEADs, the snapshot, the base branches, and a commit with the staged files. No result descends from it,
+so it never enters the user's repository.
 """
 
 from __future__ import annotations
@@ -61,6 +61,7 @@ def write_state_commit(sent: Path, state: GitState, snapshot: str, tree: str, da
     parse_state_untrusted(encoded, id_chars=len(snapshot))
     # HEAD comes first: by the first parent, the sender of a pack sees that the worker has the history.
     parents = [*(one.head for one in state.checkouts if one.head), snapshot]
+    parents += [ref.commit.hex() for ref in state.checkouts[0].refs]
     blobs = {
         entry.object_id
         for checkout in state.checkouts
@@ -95,6 +96,7 @@ def parse_state_untrusted(data: bytes, *, id_chars: int) -> GitState:
             or (branch.ref and not branch.ref.startswith(b"refs/heads/"))
             or (one.head and not re.fullmatch(f"[0-9a-f]{{{id_chars}}}", one.head))
             or not (one.head or branch.ref)
+            or any(2 * len(ref.commit) != id_chars for ref in one.refs)
         ):
             raise BadTree("the git state names no valid branch or commit")
     return state

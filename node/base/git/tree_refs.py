@@ -11,7 +11,7 @@ import logging
 import os
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager, suppress
-from dataclasses import replace
+from dataclasses import dataclass, replace
 from pathlib import Path
 
 import trio
@@ -31,14 +31,30 @@ STORED_BYTES_MAX = 8 << 10
 WAIT_S = 2.0
 """Longest time that a finished snapshot waits for the refs; a tree with a longer history is sent without them."""
 _BASES = ("refs/remotes/origin/HEAD", "refs/remotes/origin/main", "refs/remotes/origin/master")
+_LOCAL_BASES = ("refs/heads/main", "refs/heads/master")
 _TAG = "%(refname) %(if)%(*objectname)%(then)%(*objectname) %(creatordate:unix)%(else)%(objectname) 0%(end)"
 _REMOTE = "%(if)%(symref)%(then)%(symref)%(else)%(if)%(upstream)%(then)%(upstream)%(else)%(refname)%(end)%(end)"
 
 _log = logging.getLogger(__name__)
 
 
+@dataclass(frozen=True, slots=True)
+class BaseBranch:
+    """A local or remote branch that a commit may be compared with.
+
+    Attributes:
+        tip: Its name and its newest commit.
+        is_merged: The history of the compared commit has all of it.
+    """
+
+    tip: TreeRef
+    is_merged: bool
+
+
 @asynccontextmanager
-async def storing_tree_refs(git: Git, repository: Repository, commit: str | None, sent: Path) -> AsyncIterator[None]:
+async def storing_tree_refs(
+    git: Git, repository: Repository, commit: str | None, sent: Path
+) -> AsyncIterator[list[BaseBranch]]:
     """Read the refs and the identity while the block takes the snapshot, and store them with it. If that fails, the
     tree is sent without them.
 
@@ -47,12 +63,16 @@ async def storing_tree_refs(git: Git, repository: Repository, commit: str | None
         repository: The user's repository.
         commit: Commit that the snapshot is based on; None if no history is sent.
         sent: Repository of the snapshot.
+
+    Yields:
+        A list that has the base branches after the block.
     """
+    bases: list[BaseBranch] = []
     fault: MeshError | OSError | None = None
     async with trio.open_nursery() as nursery:
-        nursery.start_soon(_store, git, repository, commit, sent)
+        nursery.start_soon(_store, git, repository, commit, sent, bases)
         try:
-            yield
+            yield bases
         except (MeshError, OSError) as error:
             # Raised after the nursery, which would put it into a group.
             fault = error
@@ -62,9 +82,11 @@ async def storing_tree_refs(git: Git, repository: Repository, commit: str | None
         raise fault
 
 
-async def _store(git: Git, repository: Repository, commit: str | None, sent: Path) -> None:
+async def _store(git: Git, repository: Repository, commit: str | None, sent: Path, bases: list[BaseBranch]) -> None:
     try:
-        refs = [] if commit is None else await find_tree_refs(git, repository, commit)
+        refs: list[TreeRef] = []
+        if commit is not None:
+            refs, bases[:] = await find_tree_refs(git, repository, commit)
         end = PackEnd(_short(repository.user_name), _short(repository.user_email), tuple(refs[-REFS_MAX:]))
         (sent / STORED).write_bytes(encode(end))
     except (MeshError, OSError, ValueError) as fault:
@@ -104,23 +126,40 @@ async def cut_tree_refs(git: Git, repository: Repository, commit: str, sent: Pat
     return [f"no tag is sent, so a version taken from git will be wrong; --history {depth} reaches {name}"]
 
 
-async def find_tree_refs(git: Git, repository: Repository, commit: str) -> list[TreeRef]:
+async def find_tree_refs(git: Git, repository: Repository, commit: str) -> tuple[list[TreeRef], list[BaseBranch]]:
     """List the tags and base branches of a commit. That walks the history, so it is done again only if the commit or a
     ref has changed.
+
+    Returns:
+        The tags and remote branches as far as the commit's history has them, and the base branches as they are.
     """
     top = repository.top
     head = (repository.git_dir / "HEAD").read_text(errors="replace").removeprefix("ref: ").strip()
-    branch = [head] if head.startswith("refs/heads/") else []
     form = f"--format=%(refname) %(objectname) {_REMOTE}"
-    listed = await git.run(["for-each-ref", form, "refs/tags", "refs/remotes", *branch], cwd=top)
-    state = content_id(commit.encode() + listed, size=16)
+    listed = await git.run(["for-each-ref", form, "refs/heads", "refs/remotes", "refs/tags"], cwd=top)
+    branches, _, tags = (b"\n" + listed).partition(b"\nrefs/tags/")
+    tips = _base_tips(branches, head)
+    state = content_id(f"{commit} {tips}".encode() + tags, size=16)
     known, refs = git.refs.get(top, (b"", []))
     if known != state:
-        rows = [line.decode("utf-8", "replace").split(" ") for line in listed.splitlines()]
-        bases = [remote for name, _, remote in rows if name in _BASES or name == head]
-        refs = [*await _tags(git, top, commit), *await _bases(git, top, commit, bases)]
+        refs = [*await _tags(git, top, commit), *await _bases(git, top, commit, tips)]
         remember(git.refs, top, (state, refs))
-    return refs
+    bases = [
+        BaseBranch(TreeRef(ref.name, bytes.fromhex(tips[ref.name])), is_merged=ref.commit.hex() == tips[ref.name])
+        for ref in refs
+        if ref.name in tips
+    ]
+    return [ref for ref in refs if not ref.name.startswith("refs/heads/")], bases
+
+
+def _base_tips(listed: bytes, head: str) -> dict[str, str]:
+    """Select the base branches of the branch ``head`` among the listed ones, and return the commit of each."""
+    rows = [line.decode("utf-8", "replace").split(" ") for line in listed.splitlines() if line]
+    commits = {name: commit for name, commit, _ in rows}
+    followed = [target for name, _, target in rows if name in _BASES or name == head]
+    namesakes = [name.replace("refs/remotes/origin/", "refs/heads/", 1) for name in followed]
+    names = (*followed, *namesakes, *_LOCAL_BASES)
+    return {name: commits[name] for name in names if name in commits and name != head and _short(name)}
 
 
 async def _tags(git: Git, top: Path, commit: str) -> list[TreeRef]:
@@ -133,17 +172,13 @@ async def _tags(git: Git, top: Path, commit: str) -> list[TreeRef]:
     return [TreeRef(name, bytes.fromhex(one), int(tagged_s)) for name, one, tagged_s in reversed(rows) if _short(name)]
 
 
-async def _bases(git: Git, top: Path, commit: str, names: list[str]) -> list[TreeRef]:
-    """List the remote branches that a commit may be compared with, each at the newest commit that both have: only that
-    history is sent.
-    """
-    found = []
-    for name in dict.fromkeys(names):
-        if name.startswith("refs/remotes/") and _short(name):
-            with suppress(GitFailed):
-                common = await git.run(["merge-base", name, commit], cwd=top)
-                found.append(TreeRef(name, bytes.fromhex(common.decode().strip())))
-    return found
+async def _bases(git: Git, top: Path, commit: str, tips: dict[str, str]) -> list[TreeRef]:
+    """List the branches that share history with a commit, each at the newest commit that both have."""
+    common = {commit: commit}
+    for tip in set(tips.values()) - {commit}:
+        with suppress(GitFailed):
+            common[tip] = (await git.run(["merge-base", tip, commit], cwd=top)).decode().strip()
+    return [TreeRef(name, bytes.fromhex(common[tip])) for name, tip in tips.items() if tip in common]
 
 
 def _short(text: str) -> str:

@@ -3,7 +3,7 @@
 It travels in the task's pack, as the message of a commit (``node.base.git.state_commit``).
 
 That commit has the same tree as the offered one. Its parents are the ``HEAD`` of each repository, the offered commit,
-and a commit with the staged files. Results still descend from the offered commit.
+the base branches, and a commit with the staged files. Results still descend from the offered commit.
 """
 
 from __future__ import annotations
@@ -18,6 +18,8 @@ STATE_BYTES_MAX = 8 << 20
 """Size of an encoded state, about 70,000 unstaged files; with more, the changes arrive committed, with a note."""
 CHECKOUTS_MAX = 200
 """Repositories in one state; with more submodules, the changes arrive committed, with a note."""
+MERGE_HEAD = "MERGE_HEAD"
+"""Name of the ref for the other side of an unfinished merge."""
 RefName = Annotated[bytes, Size(0, 1_024)]
 
 
@@ -49,7 +51,8 @@ class CheckoutState:
         head: Hexadecimal id of HEAD; empty before the first commit.
         entries: The index at the paths where it differs from the sent files (``node.base.git.index.format_entries``).
         boundary: Commits whose parents it lacks.
-        refs: Tags and remote branches of a submodule; those of the top end the pack.
+        refs: Tags and remote branches of a submodule. Those of the top end the pack, and here it has the base branches
+            that are sent whole, and ``MERGE_HEAD``.
     """
 
     path: Annotated[bytes, Size(0, 4_096)]

@@ -30,6 +30,7 @@ class TaskArgs(_Keywords, total=False):
     # A command, and the place in which it was typed.
     argv: list[str]
     shell: list[str]
+    git_variables: list[str]
     variables: list[str]
     umask: int
     cols: int

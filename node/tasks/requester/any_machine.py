@@ -35,6 +35,7 @@ async def with_any_machine(context: TaskContext, draft: Draft, task: Task) -> Ta
         draft.whole
         or draft.builds.files
         or request.agreed_paths
+        or snapshot.has_other_branches
         or (not request.yes and (snapshot.private or draft.private))
         or not (request.yes or await _needs_no_yes(snapshot, None))
     ):
@@ -43,7 +44,8 @@ async def with_any_machine(context: TaskContext, draft: Draft, task: Task) -> Ta
 
 
 async def _is_covered(context: TaskContext, draft: Draft, snapshot: Snapshot, node: NodeId) -> bool:
-    if (draft.builds.files or draft.request.agreed_paths) and not takes_folder(context.directory.member(node)):
+    needs_member = draft.builds.files or draft.request.agreed_paths or snapshot.has_other_branches
+    if needs_member and not takes_folder(context.directory.member(node)):
         return False
     if draft.whole:
         member = context.directory.member(node)

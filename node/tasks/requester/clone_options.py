@@ -3,14 +3,15 @@
 from __future__ import annotations
 
 import os
-from collections.abc import Iterable
+from collections.abc import Iterable, Sequence
 from dataclasses import replace
 from pathlib import Path
 
+from node.base.git.base_branches import BaseScope
 from node.base.messages.extra_files import some_paths
 from node.base.messages.terminals import SHELL
 from node.tasks.requester.clone_answer import CloneAnswer
-from node.tasks.requester.file_rule import Kind, goes
+from node.tasks.requester.file_rule import Kind, goes, takes_folder
 from node.tasks.requester.request import RunRequest
 from node.tasks.state.context import TaskContext
 
@@ -29,8 +30,21 @@ def with_answer(context: TaskContext, request: RunRequest, answer: CloneAnswer) 
             notes = (f"the task runs without this clone's usual {', '.join(left_out)}, because {why}",)
         auto, as_me, ports = False, False, ()
     access = replace(access, as_me=access.as_me or as_me, optional_ports=ports, optional_auto=auto)
-    is_dirty = (access.as_me or (answer.keep_dirty and not terminal)) and not request.ref
-    return replace(request, access=access, keep_dirty=request.keep_dirty or is_dirty), notes
+    is_dirty = access.as_me or _is_own_run(context, request) or (answer.keep_dirty and not terminal)
+    return replace(request, access=access, keep_dirty=request.keep_dirty or (is_dirty and not request.ref)), notes
+
+
+def _is_own_run(context: TaskContext, request: RunRequest) -> bool:
+    """Check for a command on a machine of the owner, where git shows what it shows here, whatever was answered."""
+    worker = context.directory.member(request.node)
+    return worker is not None and worker.mine and not (request.agent or request.terminal or request.cluster)
+
+
+def base_scope(context: TaskContext, requests: Sequence[RunRequest]) -> BaseScope:
+    """Return the base branches that some requests get; a mere worker gets no commit beyond the history of HEAD."""
+    if not all(_is_own_run(context, request) for request in requests):
+        return "none"
+    return "all" if all(takes_folder(context.directory.member(request.node)) for request in requests) else "merged"
 
 
 def why_without_options(context: TaskContext, request: RunRequest) -> str:

@@ -15,8 +15,10 @@ from mesh.base.errors import Refused
 from mesh.base.names import NodeId
 from node.base.config.sandbox_paths import is_below
 from node.base.git.command import GitFailed
+from node.base.git.index import SUBMODULE_MODE, parse_entries_untrusted
 from node.base.git.repository import Repository, find_repository
 from node.base.git.snapshot import PATHSPECS_MAX
+from node.base.git.state_commit import read_state_commit
 from node.base.git.stored_files import StoredFiles, list_stored, write_stored
 from node.base.git.unpack import list_tree
 from node.base.messages.extra_files import EMPTY_MARK, TIMES, shown_path, some_paths
@@ -71,15 +73,33 @@ async def in_tree(context: TaskContext, task: Task, repository: Repository, path
         return []
     named, below = set(paths), ["."] if len(paths) > PATHSPECS_MAX else paths
     stored = await list_tree(context.isolated_git, sent_tree(context, task), task.spec.tree, below)
-    listed = [path for path in stored if not named.isdisjoint((path, *parents(path)))]
+    versions = [(path, entry.partition(" ")[2]) for path, entry in stored.items()]
+    versions += await _list_staged(context, task)
+    listed = {path for path, _ in versions if not named.isdisjoint((path, *parents(path)))}
     if not listed or is_plain_folder(context, repository):
         return sorted(listed)
     tracked = await list_files(context.own_git, repository.top, "--recurse-submodules")
-    declined = set(listed).difference(tracked)
-    for path in named.intersection(listed, tracked):
-        if not await _is_committed(context, repository.top / path, stored[path].partition(" ")[2]):
+    untracked = listed.difference(tracked)
+    declined = untracked.intersection(stored)
+    for path, blob in versions:
+        needs_commit = (path in named or path in untracked) and path not in declined
+        if needs_commit and not await _is_committed(context, repository.top / path, blob):
             declined.add(path)
     return sorted(declined)
+
+
+async def _list_staged(context: TaskContext, task: Task) -> list[tuple[str, str]]:
+    """List the path and id of each version of a file that only the index of a task has."""
+    commit = task.spec.git_state
+    if not commit:
+        return []
+    state = await read_state_commit(context.isolated_git, sent_tree(context, task), commit, str(task.spec.tree))
+    versions = []
+    for checkout in state.checkouts:
+        for inner, stages in parse_entries_untrusted(checkout.entries, id_chars=len(commit)).items():
+            path = os.fsdecode(os.path.join(checkout.path, inner))
+            versions += [(path, entry.object_id) for entry in stages if entry.mode != SUBMODULE_MODE]
+    return versions
 
 
 async def _is_committed(context: TaskContext, file: Path, blob: str) -> bool:

@@ -66,6 +66,7 @@ class RunRequest:
         without_folder: Where the command starts if the worker lacks its folder.
         where: The requirements, if ``node`` was chosen for ``any`` and the task may move; else None.
         shell: Those of the caller's variables that describe its place.
+        git_variables: Those that git sets for a hook.
     """
 
     node: NodeId
@@ -102,6 +103,7 @@ class RunRequest:
     is_repeated: bool = False
     without_folder: int = IN_TOP
     shell: Mapping[str, str] = field(default_factory=dict)
+    git_variables: Mapping[str, str] = field(default_factory=dict)
     where: tuple[str, ...] | None = None
 
     @property

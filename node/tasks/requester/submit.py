@@ -18,6 +18,7 @@ from mesh.base.names import NodeId, TaskId
 from mesh.base.recent import put_newest
 from node.base.agents.prompt_text import Author, prompt_for
 from node.base.git.bare import copy_bare
+from node.base.git.caller_index import find_caller_index
 from node.base.git.repository import Repository, find_repository
 from node.base.git.snapshot import Snapshot, take_snapshot
 from node.base.git.untracked import check_new_untracked
@@ -50,7 +51,7 @@ from node.tasks.requester.any_machine import with_any_machine
 from node.tasks.requester.auto_setup import auto_setup_for, with_own_package
 from node.tasks.requester.choose_files import choose_ignored, extra_files_for, take_attached, with_not_sent
 from node.tasks.requester.clone_answer import CloneAnswer, load_answer
-from node.tasks.requester.clone_options import agreed_paths, with_answer
+from node.tasks.requester.clone_options import agreed_paths, base_scope, with_answer
 from node.tasks.requester.clone_question import CloneQuestions
 from node.tasks.requester.extra_files import beyond_tree, checked_names, git_for, open_plain_folder
 from node.tasks.requester.file_consent import consent_for
@@ -85,7 +86,7 @@ REQUESTED_MAX = 256
 REPOSITORIES_MAX = 64
 """Number of repositories whose last snapshot is remembered. Large files that did not change since are stored only once.
 """
-_ASKS_GIT = re.compile(r"\bgit (diff|status|describe)|--(changed|onlyChanged|affected)\b|pre-commit|lint-staged")
+_ASKS_GIT = re.compile(r"\bgit (diff|status|describe)|--(changed|onlyChanged|affected|staged)\b|pre-commit|lint-staged")
 """Common commands whose result depends on what is uncommitted."""
 
 
@@ -154,10 +155,9 @@ class TaskSubmitter:
             self.check_can_submit(request.node, request.cluster, is_terminal=request.terminal is not None)
         repository = await self._find_repository(requests[0])
         drafts = [await self._draft(request, repository) for request in requests]
-        if len({draft.request.keep_dirty for draft in drafts}) > 1:
+        if len({draft.request.keep_dirty for draft in drafts}) > 1:  # All parts get the same tree.
             for draft in drafts:
                 draft.request = dataclasses.replace(draft.request, keep_dirty=False)
-                draft.notes += ("all parts get the same tree, so none gets --keep-dirty",)
         for draft in drafts:
             if draft.request.tree or draft.request.terminal is None:
                 check_recipient(context, draft.request.node, repository)
@@ -176,6 +176,8 @@ class TaskSubmitter:
         """Prepare a request for a further machine, with the snapshot of an earlier draft."""
         context, snapshot = self._context, first.snapshot
         self.check_can_submit(request.node, request.cluster)
+        if snapshot and snapshot.has_other_branches and base_scope(context, [request]) != "all":
+            raise Refused("the parts have commits of other branches, which a worker does not get", reason="branches")
         draft = await self._draft(request, snapshot.repository if snapshot else None)
         folder = context.folder_of(draft.key)
         async with removed_on_failure(folder):
@@ -521,6 +523,8 @@ class TaskSubmitter:
             find_known=None if is_copied or len(requests) > 1 else find_known,
             find_received=find_received,
             keep_dirty=run_request.keep_dirty,
+            caller_index=find_caller_index(repository, run_request.git_variables) if run_request.keep_dirty else None,
+            base_scope=base_scope(self._context, requests),
             with_layout=True,
             is_environment=is_environment if self._installs(run_request, repository) else None,
         )

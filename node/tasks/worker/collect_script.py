@@ -70,8 +70,8 @@ SCRIPT = r"""
 umask 077
 repo=$1 tree=$2 sent=$3 blocks=$4 logins=$5
 tip= strays= left= found=
-began=$sent branch= view=$repo
-[ ! -f "$repo/BEGAN" ] || IFS=: read -r began branch <"$repo/BEGAN"
+began=$sent branch= bases= view=$repo
+[ ! -f "$repo/BEGAN" ] || IFS=: read -r began branch bases <"$repo/BEGAN"
 [ ! -d "$repo/sent" ] || view=$repo/sent
 
 fail() { printf 'hivemesh-result 1\nfault %s\n\n' "$1"; exit 0; }
@@ -167,9 +167,20 @@ add_listed() {
     return 1
 }
 
+# Whether a commit is the requester's HEAD or one of its base branches.
+is_requesters() {
+    case " $began $bases " in *" $1 "*) return 0 ;; esac
+    return 1
+}
+
+# Git begins packed-refs with a comment whenever it writes that file.
 has_other_branches() {
-    [ -d "$repo/refs/heads" ] || [ -f "$repo/refs/stash" ] ||
-        { [ -f "$repo/packed-refs" ] && ! { read -r packed && [ "$packed" = "$began $branch" ] && ! read -r packed; } <"$repo/packed-refs"; }
+    if [ -d "$repo/refs/heads" ] || [ -f "$repo/refs/stash" ]; then return 0; fi
+    [ -f "$repo/packed-refs" ] || return 1
+    while read -r packed name; do
+        is_requesters "$packed" || return 0
+    done <"$repo/packed-refs"
+    return 1
 }
 
 list_branches() {
@@ -189,7 +200,7 @@ restore_sent_changes() {
     [ -n "$began" ] && has_other_branches || return 0
     count=0
     for one in $(list_branches); do
-        from=$(git merge-base "$one" "$at") && [ "$from" != "$one" ] || continue
+        from=$(git merge-base "$one" "$at" $bases) && [ "$from" != "$one" ] || continue
         count=$((count + 1))
         git diff-tree -r --ignore-submodules=all "$from" "$one"
         git diff-tree -r --root --no-commit-id "$one^3" -- 2>/dev/null
@@ -268,7 +279,7 @@ make_tip() {
 collect_other_branches() {
     has_other_branches || return 0
     for one in $(list_branches); do
-        [ "$one" = "$began" ] || git merge-base --is-ancestor "$one" "${tip:-$sent}" || set -- "$@" -p "$one"
+        is_requesters "$one" || git merge-base --is-ancestor "$one" "${tip:-$sent}" || set -- "$@" -p "$one"
     done
     [ $# -eq 0 ] || strays=$(git commit-tree "$sent^{tree}" -p "$sent" "$@" -m 'branches that the run left') || fail changes
 }

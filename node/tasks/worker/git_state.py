@@ -26,12 +26,11 @@ from node.base.git.index import (
     with_path,
 )
 from node.base.git.state_commit import parse_state_untrusted, read_state_commit, split_at_checkout
-from node.base.messages.git_state import CheckoutState
+from node.base.messages.git_state import MERGE_HEAD, CheckoutState
 from node.base.messages.tasks import TaskSpec
-from node.base.messages.transfer import PackEnd
 from node.tasks.launcher.mounts import Bind
 from node.tasks.worker.tree_folders import make_tree_folder
-from node.tasks.worker.tree_refs import create_tree_refs
+from node.tasks.worker.tree_refs import BRANCH_NAME, create_refs
 
 _STORED = "git-state"
 """File in a task's repository with the received state; the node reads it only before the task starts."""
@@ -68,7 +67,8 @@ def restore_git_state(folder: Path, spec: TaskSpec) -> None:
     top = checkouts[b""]
     has_other_index = bool(top.entries) or len(checkouts) > 1
     # The collect script reads these two: where the task began, and a view of the repository as it was checked out.
-    (repo / "BEGAN").write_bytes(b"%s:%s\n" % (top.head.encode(), top.branch.ref))
+    bases = " ".join(ref.commit.hex() for ref in top.refs)
+    (repo / "BEGAN").write_bytes(b"%s:%s:%s\n" % (top.head.encode(), top.branch.ref, bases.encode()))
     if has_other_index or top.head != snapshot:
         (repo / "sent").mkdir()
         (repo / "sent" / "HEAD").write_text(f"{snapshot}\n")
@@ -77,6 +77,7 @@ def restore_git_state(folder: Path, spec: TaskSpec) -> None:
     git_dirs = {path: _create_submodule(folder, one, snapshot) if path else repo for path, one in checkouts.items()}
     for path, checkout in checkouts.items():
         _set_head(git_dirs[path], checkout)
+        _set_refs(git_dirs[path], checkout, snapshot)
     if not has_other_index:
         return
     id_bytes = len(snapshot) // 2
@@ -112,7 +113,6 @@ def _create_submodule(folder: Path, checkout: CheckoutState, snapshot: str) -> P
         objects = [repo / "objects"]
     make_bare(git_dir, sha256=sha256, alternates=objects)
     with suppress(OSError):
-        create_tree_refs(git_dir, PackEnd(refs=checkout.refs), snapshot)
         shutil.copyfile(repo / IDENTITY, git_dir / IDENTITY)
     set_work_tree(git_dir, None, sha256=sha256)
     return git_dir
@@ -121,9 +121,6 @@ def _create_submodule(folder: Path, checkout: CheckoutState, snapshot: str) -> P
 def _set_head(git_dir: Path, checkout: CheckoutState) -> None:
     branch, head = checkout.branch, checkout.head.encode()
     (git_dir / "HEAD").write_bytes(b"ref: %s\n" % branch.ref if branch.ref else head + b"\n")
-    if head and branch.ref:
-        # As long as refs/heads does not exist, the collect script knows without git that no branch has moved.
-        (git_dir / "packed-refs").write_bytes(b"%s %s\n" % (head, branch.ref))
     (git_dir / "shallow").unlink(missing_ok=True)
     cut_history(git_dir, checkout.boundary)
     lines = [b"[submodule]", b"active = ."]
@@ -135,6 +132,23 @@ def _set_head(git_dir: Path, checkout: CheckoutState) -> None:
         lines += [b"[remote %s]" % remote, b"fetch = " + quoted(b"+%s:%s" % (branch.remote_ref, branch.upstream))]
     with (git_dir / "config").open("ab") as config:
         config.write(b"\n".join(lines) + b"\n")
+
+
+def _set_refs(git_dir: Path, checkout: CheckoutState, snapshot: str) -> None:
+    with suppress(OSError):
+        create_refs(git_dir, checkout.refs, snapshot)
+    commits = {ref.name: ref.commit.hex() for ref in checkout.refs}
+    branches = {name.encode(): commit for name, commit in commits.items() if BRANCH_NAME.fullmatch(name)}
+    if checkout.head and checkout.branch.ref:
+        branches[checkout.branch.ref] = checkout.head
+    if branches:
+        # As long as refs/heads does not exist, the collect script knows without git that no branch has moved.
+        lines = [b"%s %s\n" % (commit.encode(), name) for name, commit in sorted(branches.items())]
+        (git_dir / "packed-refs").write_bytes(b"".join(lines))
+    if MERGE_HEAD in commits:
+        (git_dir / MERGE_HEAD).write_text(f"{commits[MERGE_HEAD]}\n")
+        # Tools take a merge for unfinished only if it has a message too.
+        (git_dir / "MERGE_MSG").write_text(f"Merge commit '{commits[MERGE_HEAD]}'\n")
 
 
 def _hide_absent_submodules(

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import re
+from collections.abc import Iterable
 from pathlib import Path
 
 from node.base.git.bare import IDENTITY, quoted, write_object
@@ -11,6 +12,8 @@ from node.base.messages.transfer import PackEnd, TreeRef
 _PART = r"/[\w+@=,%#-]+(\.[\w+@=,%#-]+)*(?<!\.lock)"
 _NAME = re.compile(rf"refs/(tags|remotes)({_PART})+")
 """Names of refs that are created; others are left out."""
+BRANCH_NAME = re.compile(rf"refs/heads({_PART})+")
+"""The same for the local branches of a git state."""
 
 
 def create_tree_refs(repository: Path, end: PackEnd, commit: str) -> None:
@@ -30,7 +33,12 @@ def create_tree_refs(repository: Path, end: PackEnd, commit: str) -> None:
         if value
     ]
     (repository / IDENTITY).write_bytes(b"[user]\n" + b"".join(user))
-    for ref in end.refs:
+    create_refs(repository, end.refs, commit)
+
+
+def create_refs(repository: Path, refs: Iterable[TreeRef], commit: str) -> None:
+    """Create or replace tags and remote branches; see :func:`create_tree_refs`."""
+    for ref in refs:
         if _NAME.fullmatch(ref.name) and 2 * len(ref.commit) == len(commit):
             target = _create_tag(repository, ref) if ref.tagged_s else ref.commit.hex()
             file = repository / ref.name

@@ -193,12 +193,6 @@ def test_a_script_without_input_is_not_asked_on_a_terminal(scene: Scene):
             assert ("--as-me" in window.screen()) == has_tip
 
 
-def test_a_check_of_changes_is_warned_that_they_arrive_committed(scene: Scene):
-    shop = scene.clone("unanswered")
-    (shop / "a.txt").write_text("trailing space \n")
-    assert "add --keep-dirty" in scene.run(shop, "--", "git", "diff", "--check").err
-
-
 def test_leading_assignments_work_as_in_a_shell(scene: Scene):
     home = scene.laptop.user
     assert scene.run(home, "--", "NODE_ENV=a b", "TZ=UTC", "printenv", "NODE_ENV", "TZ", **AGENT).out == "a b\nUTC\n"

@@ -1,9 +1,10 @@
-"""``--keep-dirty``: git on the worker prints what it prints in place, and results stay right."""
+"""Git on the worker prints what it prints in place, and results stay right."""
 
 from __future__ import annotations
 
 import hashlib
 import random
+import shlex
 import subprocess
 from collections.abc import Iterator
 from pathlib import Path
@@ -17,7 +18,8 @@ from tests.support.fakes.ref_stores import stored_refs
 from tests.support.fakes.trees import ENVIRON, git, make_repository, write
 
 CHANGES = "git status --porcelain=v2; git diff; git diff --cached; git ls-files -s; git branch --show-current; "
-LOOK = CHANGES + "git status --porcelain=v2 --branch; git describe --dirty --always; git log --format=%H; true"
+LOOK = CHANGES + "git status --porcelain=v2 --branch; git describe --dirty --always; git log --format=%H; "
+LOOK += "git rev-parse -q --verify MERGE_HEAD; true"
 AGENT = """#!/bin/sh
 # Stands in for Claude Code: it runs the first line of its prompt.
 [ "$1" = -p ] || exit 0
@@ -80,7 +82,7 @@ def here(top: Path, script: str, *arguments: str) -> str:
 
 
 def there(laptop: Node, top: Path, script: str, *options: str):
-    return laptop.run("run", "mini", "--keep-dirty", "--yes", *options, "--", "sh", "-c", script, cwd=top)
+    return laptop.run("run", "mini", "--yes", *options, "--", "sh", "-c", script, cwd=top)
 
 
 def newest(laptop: Node) -> str:
@@ -128,7 +130,7 @@ def test_the_setup_and_a_retry_see_the_same(laptop: Node, shop: Path):
         (
             "git checkout -b other; echo 1 >b; git rm dir/c; git commit -am 1; git checkout main; "
             "echo 2 >b; echo 2 >dir/c; git commit -am 2; git merge other",
-            "unfinished merge",
+            "",
         ),
     ],
     ids=["no commit", "sha256", "shallow", "hidden", "conflict"],
@@ -201,6 +203,39 @@ def test_an_agents_setup_cannot_change_the_repository_of_a_submodule(laptop: Nod
     assert (shop / "seen").read_text() == "v7\n"
 
 
-def test_a_branch_that_is_behind_its_upstream_keeps_its_changes_and_a_note_says_what_differs(laptop: Node, shop: Path):
-    here(shop, "git reset --hard v1; git commit --allow-empty -m mine; " + EDITS[2], "a", "staged")
-    assert "origin/main there lacks" in compare(laptop, shop, script=CHANGES)
+def test_base_branches_that_have_gone_on_are_whole_and_no_part_of_a_result(laptop: Node, shop: Path):
+    script = LOOK + "; git diff --stat main; git log --format=%s main origin/main; git branch"
+    here(shop, "git checkout -b topic v1; git branch -u origin/main; echo 1 >>b; git commit -am mine; echo mine >>a")
+    assert "lacks" not in compare(laptop, shop, "--warm", script=script)
+    here(shop, "git checkout -m main; echo 2 >dir/c; git commit -m later dir/c; git checkout -m topic")
+    compare(laptop, shop, "--warm", script=script + "; git pack-refs --all")
+    cut = there(laptop, shop, "git branch --format='%(refname)'", "--warm", "--history", "2")
+    assert cut.out == "refs/heads/topic\n"
+    assert "origin/main there lacks" in cut.err
+    before = git(shop, "diff", "HEAD")
+    there(laptop, shop, "git stash; echo task >made")
+    laptop.run("apply", newest(laptop), cwd=shop)
+    assert ((shop / "made").exists(), git(shop, "diff", "HEAD")) == (True, before)
+
+
+def test_a_hook_sees_what_is_being_committed(laptop: Node, shop: Path, tmp_path: Path):
+    check = CHANGES + "git diff --cached --check"
+    run = shlex.join(laptop.words("run", "mini", "--warm", "--", "sh", "-c", check))
+    hook = f"#!/bin/sh\n({check}; echo $?) >{tmp_path}/here\n({run}; echo $?) >{tmp_path}/there\nexit 1\n"
+    write(shop, {".git/hooks/pre-commit": hook})
+    (shop / ".git/hooks/pre-commit").chmod(0o755)
+    git(shop, "worktree", "add", "../linked")
+    git(shop, "checkout", "-q", "--orphan", "first")
+    for top in (shop, tmp_path / "linked"):
+        here(top, "echo 'bad ' >>a; echo good >>b; git add b; echo more >>b; echo new >new; git add new; rm dir/c")
+    for top, options, code in [
+        (tmp_path / "linked", [], 0),
+        (tmp_path / "linked", ["-a", "--amend"], 2),
+        (tmp_path / "linked", ["b"], 0),
+        (shop, ["a"], 2),
+    ]:
+        words = ["git", "commit", "-m", "x", *options]
+        ran = subprocess.run(words, cwd=top, env=ENVIRON | laptop.environ, capture_output=True, text=True, check=False)
+        at_home = (tmp_path / "here").read_text()
+        assert at_home.endswith(f"\n{code}\n")
+        assert (tmp_path / "there").read_text() == at_home, ran.stderr

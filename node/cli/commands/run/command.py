@@ -26,6 +26,7 @@ to it.
 """
 _NAMES_MAX = 1_000
 _OF_PLACE = ("PATH", "PWD", "TZ", "TERM", "JAVA_HOME", "VIRTUAL_ENV", "CONDA_DEFAULT_ENV")
+_OF_GIT = ("GIT_INDEX_FILE", "GIT_DIR", "GIT_WORK_TREE")
 
 
 def register(parser: ArgumentParser) -> None:
@@ -346,6 +347,7 @@ def _task_arguments(work: replies.TaskArgs, arguments: argparse.Namespace, conso
         args["ignored"] = arguments.ignored
     if "argv" in work:
         args["shell"] = [f"{name}={console.environ[name]}" for name in _OF_PLACE if name in console.environ]
+        args["git_variables"] = [f"{name}={console.environ[name]}" for name in _OF_GIT if name in console.environ]
         args["variables"] = [name for name in console.environ if len(name) < 64 and name.isidentifier()][:_NAMES_MAX]
     if arguments.ref == "":
         raise Usage("--ref needs the name of a commit", hint="--ref main, or --committed-only for HEAD")

@@ -70,3 +70,9 @@ def test_stored_options_stay_with_ones_own_machines_and_as_me_with_commands():
     assert given(member("mini")) == (True, (), True, 0)
     assert given(member("mini"), agent=object()) == (False, (5432,), True, 0)
     assert given(member("mini", mine=False)) == given(member("mini"), cluster="hpc") == (False, (), True, 1)
+    stored = CloneAnswer()
+    assert given(member("mini"))[2]
+    assert not any(
+        given(member("mini"), **more)[2] for more in ({"ref": "HEAD"}, {"agent": object()}, {"cluster": "c"})
+    )
+    assert not given(member("mini", mine=False))[2]

@@ -89,5 +89,5 @@ async def test_remembered_refs_follow_every_change_of_tags_remotes_and_branch(tm
     for command, expected in steps.items():
         git(shop, *command.split())
         repository = await find(shop)
-        refs = await find_tree_refs(own, repository, str(repository.head))
+        refs, _ = await find_tree_refs(own, repository, str(repository.head))
         assert {ref.name.rpartition("/")[2]: ref.commit.hex() for ref in refs} == expected, command
