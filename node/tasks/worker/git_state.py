@@ -14,7 +14,7 @@ from pathlib import Path
 from mesh.base.codec import encode
 from mesh.base.errors import Refused
 from node.base.git.bare import IDENTITY, cut_history, make_bare, quoted, read_alternates, set_work_tree
-from node.base.git.command import Git
+from node.base.git.command import Git, GitFailed
 from node.base.git.index import (
     HIDDEN,
     SUBMODULE_MODE,
@@ -26,6 +26,7 @@ from node.base.git.index import (
     with_path,
 )
 from node.base.git.state_commit import parse_state_untrusted, read_state_commit, split_at_checkout
+from node.base.git.tree_check import BadTree
 from node.base.messages.git_state import MERGE_HEAD, CheckoutState
 from node.base.messages.tasks import TaskSpec
 from node.tasks.launcher.mounts import Bind
@@ -40,12 +41,14 @@ async def store_git_state(git: Git, folder: Path, spec: TaskSpec) -> None:
     """Check the state commit of a task whose pack has arrived, and keep its state for the checkout.
 
     Raises:
-        PeerFault: It is not valid.
-        Refused: The disk failed.
+        Refused: It is not valid or cannot be read (``bad_tree``), or the disk failed.
     """
     if not spec.git_state:
         return
-    state = await read_state_commit(git, folder / "repo", spec.git_state, str(spec.tree))
+    try:
+        state = await read_state_commit(git, folder / "repo", spec.git_state, str(spec.tree))
+    except (BadTree, GitFailed) as fault:  # The cause may be a damaged mirror.
+        raise Refused(fault.message, reason="bad_tree") from fault
     try:
         (folder / "repo" / _STORED).write_bytes(encode(state))
     except OSError as error:

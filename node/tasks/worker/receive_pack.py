@@ -170,6 +170,12 @@ async def _receive(
     git, commit, folder, place = context.isolated_git, transfer.commit, transfer.folder, transfer.mirror
     if place is None and not task.spec.cluster:
         raise Refused("the requesting machine is no longer a member of this mesh", reason="not_a_member")
+
+    async def take(chunks: _PackStream, mirror: Mirror | None) -> None:
+        await take_tree_untrusted(git, folder, commit, chunks, mirror, transfer.boundary)
+        if not transfer.of_extra_files:
+            await store_git_state(git, folder, task.spec)
+
     async with (
         nullcontext()
         if place is None
@@ -178,7 +184,7 @@ async def _receive(
         known = await mirror.commits(git, commit) if mirror else ()
         chunks = await _ask(context, channel, task, transfer, known, kept)
         try:
-            await take_tree_untrusted(git, folder, commit, chunks, mirror, transfer.boundary)
+            await take(chunks, mirror)
         except Refused as refused:
             if not known or mirror is None or refused.reason != "bad_tree":
                 raise
@@ -193,9 +199,7 @@ async def _receive(
                 continue
             await remove_parts(folder, ("repo",))
             chunks = await _ask(context, channel, task, transfer, (), None)
-            await take_tree_untrusted(git, folder, commit, chunks, None, transfer.boundary)
-        if not transfer.of_extra_files:
-            await store_git_state(git, folder, task.spec)
+            await take(chunks, None)
     return chunks.end
 
 

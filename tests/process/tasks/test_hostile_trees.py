@@ -123,7 +123,7 @@ def digest_of(folder: Path, *names: bytes) -> str:
 
 SCRIPT = """
 import hashlib, os, subprocess
-names = subprocess.run(["git", "-c", "core.fsmonitor=false", "ls-files", "-z"], capture_output=True, check=True).stdout.split(b"\\0")
+names = subprocess.run(["git", "-c", "core.fsmonitor=false", "ls-files", "-z", "-o"], capture_output=True, check=True).stdout.split(b"\\0")
 mine = sorted(name for name in names if name and b"/" not in name and not os.path.islink(name) and open(name, "rb").read().startswith(b"of "))
 whole = hashlib.sha256()
 for name in mine:

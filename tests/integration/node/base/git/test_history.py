@@ -53,9 +53,7 @@ async def run(p: Pair, wanted: History, workspace: str = "") -> tuple[Task, str]
 
 def seen(p: Pair, task: Task) -> set[str]:
     assert (task.state, task.result is not None) == ("done", True), task.detail
-    return set(git(store_of(p.asks.context.folder.parent, p.shop), "show", f"{task.result.tip}:seen").split()) - {
-        "the-work-tree-as-it-was-sent"
-    }
+    return set(git(store_of(p.asks.context.folder.parent, p.shop), "show", f"{task.result.tip}:seen").split())
 
 
 async def test_a_history_is_left_out_only_while_it_is_too_large(tmp_path: Path):
@@ -65,7 +63,8 @@ async def test_a_history_is_left_out_only_while_it_is_too_large(tmp_path: Path):
         assert (seen(p, first), notes) == ({"one", "v1"}, "")
         add_and_delete_large_file(p.shop)
         task, notes = await run(p, "auto")
-        assert (seen(p, task), task.spec.repository) == (set(), first.spec.repository)
+        stand_in = f"the-files-of-{git(p.shop, 'rev-parse', 'HEAD')}"
+        assert (seen(p, task), task.spec.repository) == ({stand_in}, first.spec.repository)
         assert "no earlier commits and no tags" in notes
         git(p.shop, "checkout", "-q", "v1")
         task, notes = await run(p, "auto")

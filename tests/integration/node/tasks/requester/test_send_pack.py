@@ -38,7 +38,7 @@ async def test_a_waiting_task_does_not_need_its_repository(tmp_path: Path):
                 over = await asks.wait_final(task.key)
                 assert over.state == "done", over.detail
             said = b"".join([piece.data async for piece in asks.follow(task.key)])  # type: ignore[union-attr]
-    assert said == b"the work tree as it was sent\none\n2\n"
+    assert said == b"one\n2\n"
 
 
 async def test_an_edit_of_a_large_uncommitted_file_is_sent_as_a_difference(tmp_path: Path):

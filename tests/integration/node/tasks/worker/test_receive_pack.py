@@ -40,7 +40,7 @@ class Pair:
         self.laptop, self.mini, self.asks = laptop, mini, asks
 
     async def run(
-        self, folder: Path, script: str = "git fsck --connectivity-only && git log --format=%s && cat a"
+        self, folder: Path, script: str = "git fsck --connectivity-only --no-dangling && git log --format=%s && cat a"
     ) -> tuple[Task, str]:
         begun = await self.asks.start(RunRequest(self.mini.node, ["sh", "-c", script], cwd=folder, yes=True))
         over = await self.asks.wait_final(begun.task.key)
@@ -84,7 +84,7 @@ async def test_for_a_second_tree_only_new_objects_are_sent(tmp_path: Path):
         assert two.packs()[0].stat().st_size > LARGE_BYTES
         (folder / "a").write_text("2\n")
         assert 0 < await two.brought(folder) < 2_000
-        assert (await two.run(folder))[1] == "the work tree as it was sent\ntwo\none\n2\n"
+        assert (await two.run(folder))[1] == "two\none\n2\n"
         assert await two.brought(folder) == 0, "the very same tree is the very same commit"
         (folder / "data").write_bytes(os.urandom(LARGE_BYTES))
         assert await two.brought(folder) > LARGE_BYTES
@@ -129,7 +129,7 @@ async def run_edited(two: Pair, folder: Path, content: bytes) -> list[Path]:
     """Send another version of a large file, check what arrives, and return the mirror's loose objects."""
     (folder / "large0").write_bytes(content)
     _, text = await two.run(folder, "git fsck --no-dangling && git status --short && git hash-object large0")
-    assert text.split() == sh(folder, "hash-object", "large0").split()
+    assert text.split() == [*sh(folder, "status", "--short").split(), *sh(folder, "hash-object", "large0").split()]
     return [file for store in two.mini.folder.glob("repos/*/*.git") for file in list_loose(store).values()]
 
 
@@ -183,15 +183,18 @@ async def test_old_edits_go_when_the_packs_are_combined(tmp_path: Path, monkeypa
     assert sh(two.packs()[0].parents[2], "fsck", "--no-dangling") == ""
 
 
-async def test_a_damaged_tree_fails_one_run_and_is_sent_again_for_the_next(tmp_path: Path):
+@pytest.mark.parametrize(("ref", "reason"), [("HEAD", "checkout"), ("", "")])
+async def test_a_damaged_tree_fails_one_run_and_is_sent_again_for_the_next(tmp_path: Path, ref: str, reason: str):
+    """With a git state, the damage shows during the transfer, and no run fails."""
     folder = make(tmp_path / "shop", {"a": "1\n"})
     async with pair(tmp_path) as two:
-        await two.run(folder)
+        request = RunRequest(two.mini.node, ["cat", "a"], cwd=folder, ref=ref)
+        await two.asks.wait_final((await two.asks.start(request)).task.key)
         pack = two.packs()[0]
         pack.chmod(0o600)
         pack.write_bytes(bytes(pack.stat().st_size))
-        begun = await two.asks.start(RunRequest(two.mini.node, ["cat", "a"], cwd=folder))
-        assert (await two.asks.wait_final(begun.task.key)).reason == "checkout"
+        begun = await two.asks.start(request)
+        assert (await two.asks.wait_final(begun.task.key)).reason == reason
         assert (await two.run(folder))[1].endswith("1\n")
 
 
@@ -207,7 +210,7 @@ async def test_a_sandboxed_task_can_read_the_mirror_but_not_change_it(tmp_path: 
             git gc -q && git fsck > fsck && cat a"""
         for text in ("2\n", "3\n"):
             (folder / "a").write_text(text)
-            assert (await two.run(folder, script))[1] == f"the work tree as it was sent\ntwo\none\n{text}"
+            assert (await two.run(folder, script))[1] == f"two\none\n{text}"
         assert len(two.packs()) == 2
 
 
@@ -219,7 +222,7 @@ async def test_a_shallow_clone_also_sends_only_new_objects(tmp_path: Path):
         assert await two.brought(tmp_path / "thin") > LARGE_BYTES
         (tmp_path / "thin" / "a").write_text("2\n")
         assert 0 < await two.brought(tmp_path / "thin") < 2_000
-        assert (await two.run(tmp_path / "thin"))[1].endswith("the work tree as it was sent\n2\n")
+        assert (await two.run(tmp_path / "thin"))[1] == "two\n2\n"
 
 
 async def test_locks_that_a_crash_left_in_a_mirror_do_no_harm(tmp_path: Path):

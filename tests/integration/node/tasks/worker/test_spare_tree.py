@@ -45,6 +45,7 @@ async def test_a_task_gets_its_own_tree_from_the_spare_of_another_commit(tmp_pat
         shown = await output(p, "stat -c %i kept; git status --porcelain; find . -type f | sort; cat b.txt")
         assert shown.splitlines() == [
             str(inode),
+            *git(p.shop, "status", "--porcelain").splitlines(),
             "./.git",
             "./.gitignore",
             "./a.txt",
@@ -63,7 +64,7 @@ async def test_a_change_of_attributes_converts_all_files_anew(tmp_path: Path):
         await spare(p)
         write(p.shop, {".gitattributes": "*.txt text eol=crlf\n"})
         git(p.shop, "add", "-A")
-        assert await output(p, "cat eol.txt; git status --porcelain") == "x\r\n"
+        assert await output(p, "cat eol.txt; git status --porcelain") == "x\r\nA  .gitattributes\nA  eol.txt\n"
 
 
 async def test_a_damaged_spare_is_repaired(tmp_path: Path):
