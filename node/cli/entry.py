@@ -5,6 +5,7 @@ Every call loads this module, so it imports only what all commands need.
 
 from __future__ import annotations
 
+import io
 import os
 import sys
 
@@ -18,7 +19,7 @@ from node.cli.parser import HELP_OPTIONS, GlobalOptions, masked
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
-    from typing import IO
+    from typing import IO, TextIO
 
 COMMAND_CHARS_MAX = 400
 """Characters of a refused command that is repeated in a hint; a longer one is left out."""
@@ -85,6 +86,13 @@ def _open_null(flags: int, mode: str) -> IO[str]:
     return os.fdopen(descriptor, mode)
 
 
+def _with_buffer(stream: TextIO) -> TextIO:
+    """Undo ``PYTHONUNBUFFERED``, with which the rest of a write is dropped if a signal such as Ctrl-Z interrupts it."""
+    if stream not in (sys.__stdout__, sys.__stderr__) or not isinstance(stream.buffer, io.RawIOBase):
+        return stream
+    return open(stream.fileno(), "w", buffering=1, encoding=stream.encoding, closefd=False)
+
+
 def _repair_streams() -> None:
     """Replace closed standard streams, and write characters that the terminal's encoding lacks as escapes."""
     if sys.stdin is None:
@@ -94,6 +102,8 @@ def _repair_streams() -> None:
         sys.stdout = _open_null(os.O_RDONLY, "w")
     if sys.stderr is None:
         sys.stderr = _open_null(os.O_WRONLY, "w")
+    sys.stdout = _with_buffer(sys.stdout)
+    sys.stderr = _with_buffer(sys.stderr)
     for stream in (sys.stdout, sys.stderr):
         stream.reconfigure(errors="backslashreplace")  # type: ignore[union-attr]  # both are text streams
 

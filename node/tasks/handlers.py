@@ -32,6 +32,7 @@ from node.base.peers.machine_names import find_other
 from node.sessions.status.summary import SessionState
 from node.sessions.transcripts.workspace import read_place
 from node.tasks.policy import TOO_LONG
+from node.tasks.requester.caller_pace import CallerPace
 from node.tasks.requester.change_answer import show_or_change
 from node.tasks.requester.clone_question import as_me_question
 from node.tasks.requester.given_up import GivenUpTasks
@@ -307,11 +308,16 @@ class TaskHandlers:
             if task.spec.agent is not None and task.spec.step is None and task.key.side == REQUESTED:
                 yield task.created_ms, task.spec.project, task.spec.agent.agent
 
-    async def follow(self, call: Call, key: Key, offset: int, *, output: bool = True) -> replies.Task:
-        """Send events about a task until it is finished, also across moves; the caller can cancel it with a signal."""
+    async def follow(
+        self, call: Call, key: Key, offset: int, *, output: bool = True, is_starter: bool = True
+    ) -> replies.Task:
+        """Send events about a task until it is finished, also across moves; the caller can cancel it with a signal.
+
+        With ``is_starter`` the caller has started the task, and a full log waits for it.
+        """
         while True:
             with self.notices.watching(key), self.given_up.awaiting([base32(key.task)]):
-                task = await self._follow_attempt(call, key, offset, output=output)
+                task = await self._follow_attempt(call, key, offset, output=output, is_starter=is_starter)
                 if not task.has_moved:
                     await self._mark_seen(call, task)
                     return await self._with_advice(call, task)
@@ -329,8 +335,11 @@ class TaskHandlers:
             await call.note(f"moved to {now} from {before} ({why_moved(moved.reason)})")
             await self._tell_task(call, task)
 
-    async def _follow_attempt(self, call: Call, key: Key, offset: int, *, output: bool) -> Task:
+    async def _follow_attempt(self, call: Call, key: Key, offset: int, *, output: bool, is_starter: bool) -> Task:
+        pace = self._pace_for(call, key) if is_starter else None
         async with trio.open_nursery() as nursery:
+            if pace is not None:
+                nursery.start_soon(pace.renew_while_awake, call.caller.pid)
             nursery.start_soon(self._take_signals, call, key)
             nursery.start_soon(self._tell_states, call, key)
             nursery.start_soon(self._tell_silence, call, key)
@@ -338,11 +347,17 @@ class TaskHandlers:
             if call.flag("live"):
                 nursery.start_soon(self._tell_progress, call, key)
             if output:
-                await self._tell_output(call, key, offset, wait=True)
+                await self._tell_output(call, key, offset, wait=True, pace=pace)
             task = await self.tasks.wait_final(key)
             self.notices.mark_seen(key)
             nursery.cancel_scope.cancel()
         return task
+
+    def _pace_for(self, call: Call, key: Key) -> CallerPace | None:
+        task = self.tasks.context.store.require(key)
+        if call.agent is not None and not self.tasks.submitted_by(task, call.agent):
+            return None
+        return self.tasks.tracker.pace_of(task)
 
     async def _with_advice(self, call: Call, task: Task) -> replies.Task:
         shown = await self.notes(call).at_end(task, self.tasks.json(task))
@@ -480,7 +495,9 @@ class TaskHandlers:
                 await call.event({"kind": "progress", **self.tasks.progress(key), **spending()})
                 await trio.sleep(PROGRESS_S)
 
-    async def _tell_output(self, call: Call, key: Key, offset: int, *, wait: bool) -> None:
+    async def _tell_output(
+        self, call: Call, key: Key, offset: int, *, wait: bool, pace: CallerPace | None = None
+    ) -> None:
         """Send the output, and each answer to the task's requests at its place in the output."""
         answers = _Answers(call, self.tasks, key, offset)
         async with trio.open_nursery() as nursery, aclosing(self.tasks.follow(key, offset, wait=wait)) as pieces:
@@ -490,29 +507,35 @@ class TaskHandlers:
                 if isinstance(piece, Gap):
                     await call.event({"kind": "gap", "from": piece.start, "to": piece.end})
                     answers.at = piece.end
-                    continue
-                start = piece.offset
-                if not start and (notice_end := find_notice_end(self.tasks.context.folder_of(key))):
-                    await call.event({"kind": "notice", "until": notice_end})
-                install_end = self.tasks.tracker.install_end(key)
-                if start < install_end and call.operation != "logs":
-                    await call.event({"kind": "install", "until": install_end})
-                for end in answers.places_in(piece):
-                    await answers.send()
-                    await call.output(
-                        STREAMS[piece.stream], start, piece.data[start - piece.offset : end - piece.offset]
-                    )
-                    answers.at = start = end
+                else:
+                    await self._tell_frame(call, key, piece, answers)
+                if pace is not None:
+                    pace.advance(answers.at)
             await answers.send()
             nursery.cancel_scope.cancel()
 
+    async def _tell_frame(self, call: Call, key: Key, piece: Frame, answers: _Answers) -> None:
+        start = piece.offset
+        if not start and (notice_end := find_notice_end(self.tasks.context.folder_of(key))):
+            await call.event({"kind": "notice", "until": notice_end})
+        install_end = self.tasks.tracker.install_end(key)
+        if start < install_end and call.operation != "logs":
+            await call.event({"kind": "install", "until": install_end})
+        for end in answers.places_in(piece):
+            await answers.send()
+            await call.output(STREAMS[piece.stream], start, piece.data[start - piece.offset : end - piece.offset])
+            answers.at = start = end
+
     async def logs(self, call: Call) -> replies.Task:
-        """Send a task's output from an offset on; with ``follow`` until the task is finished."""
+        """Send a task's output from an offset on; with ``follow`` until the task is finished.
+
+        ``is_starter`` marks the ``run`` that started the task, after a restart of this node.
+        """
         task = self._task(call)
         since = call.optional_integer("since", low=0, high=1 << 62) or 0
         await self._tell_task(call, task)
         if call.flag("follow"):
-            return await self.follow(call, task.key, since)
+            return await self.follow(call, task.key, since, is_starter=call.flag("is_starter"))
         await self._tell_output(call, task.key, since, wait=False)
         await self._mark_seen(call, task)
         return self.tasks.json(task)
@@ -526,7 +549,7 @@ class TaskHandlers:
         # The command waits for these next.
         later = words_of(call, "later") if call.agent is None else []
         with self.given_up.awaiting(later):
-            return await self.follow(call, task.key, 0, output=False)
+            return await self.follow(call, task.key, 0, output=False, is_starter=False)
 
     async def _wait_for_run(self, part: Task) -> Task:
         if live := self.live_runs.find(part):

@@ -227,6 +227,11 @@ class TaskSpec:
         return NO_LIMIT_S if self.timeout_s == TIMEOUT_S_MAX and not self.has_chosen_timeout else self.timeout_s
 
     @property
+    def prints_to_caller(self) -> bool:
+        """True for a plain command, which its caller may slow. An agent's budget is read from its output."""
+        return not (self.agent or self.step or self.terminal)
+
+    @property
     def cache_name(self) -> str:
         """The project's name in the keys of caches; without root commits, with the marks that tell namesakes apart."""
         return self.project if self.repository or not self.identity else f"{self.project} {self.identity}"
@@ -240,6 +245,7 @@ class OfferBody:
 
     Attributes:
         agent_depth: Number of agents that started one another until the last one submitted the task; 0 if a user did.
+        has_caller: A command waits for all of the output; see :class:`OutputNeeded`.
     """
 
     task: Id
@@ -250,6 +256,7 @@ class OfferBody:
     issued_ms: WallMs
     accept_until_ms: WallMs
     agent_depth: Annotated[int, Range(0, 255)] = added_later(0)
+    has_caller: bool = added_later(False)
 
 
 @dataclass(frozen=True, slots=True)
@@ -459,6 +466,15 @@ class OutputGap:
 
     start: Offset
     end: Offset
+
+
+@dataclass(frozen=True, slots=True)
+class OutputNeeded:
+    """The requester's repeated report, on the channel of :class:`Follow`, that the worker must not cut the output from
+    an offset on; None if the task's caller has gone.
+    """
+
+    offset: Offset | None
 
 
 @dataclass(frozen=True, slots=True)
@@ -723,6 +739,7 @@ TASK_TAGS: dict[int, type] = {
     80: Withdraw,
     81: FollowStates,
     82: OutputReady,
+    83: OutputNeeded,
     92: AskCapacity,
     93: Capacity,
     94: Lend,

@@ -280,6 +280,9 @@ class Task(_With, total=False):
     artifacts_in: Annotated[str | None, "The folder that holds the returned artifacts."]
     artifacts_until: Annotated[str | None, "Until when that folder stays."]
     applied_in: Annotated[str | None, "The work tree to which the result was applied."]
+    missing_output_bytes: NotRequired[
+        Annotated[int, "Output that `run` or `logs -f` could not print; it exits with 125."]
+    ]
     has_earlier_changes: NotRequired[Annotated[bool, "It changed nothing, but a task that it continues did."]]
     left: Annotated[OutputPaths | None, "Files that the task wrote but did not return."]
     left_until: Annotated[str | None, "Until when these files can be fetched."]

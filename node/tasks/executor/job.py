@@ -106,6 +106,7 @@ class JobSpec:
         tty_size: Columns and rows of a terminal that the executor makes for the command, or None; ``takes_input`` is
             then false.
         notice: Lines with which its standard error begins.
+        caller_lease_s: Time for which a full log waits for a sign of the task's caller.
     """
 
     argv: tuple[bytes, ...]
@@ -130,6 +131,7 @@ class JobSpec:
     in_pane: bool = False
     tty_size: tuple[int, int] | None = None
     notice: bytes = b""
+    caller_lease_s: float = 0.0
 
 
 def packed(value: object) -> Any:

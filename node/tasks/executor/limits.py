@@ -79,7 +79,7 @@ class ProcessLimits:
             over = self._scan(root)
             if over:
                 return over
-        if self._short_disk_bytes and not _is_short(self._folder, self._short_disk_bytes):
+        if self._short_disk_bytes and not is_short(self._folder, self._short_disk_bytes):
             return ""
         return "disk" if self._disk_bytes_max and self._walk_on(now_s, clock) else ""
 
@@ -137,7 +137,7 @@ def count_threads() -> int:
         return 0
 
 
-def _is_short(folder: int, free_bytes_min: int) -> bool:
+def is_short(folder: int, free_bytes_min: int) -> bool:
     """Return whether a folder's disk is known to have less free space than some amount."""
     try:
         disk = os.statvfs(folder)

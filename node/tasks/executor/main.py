@@ -29,6 +29,7 @@ from node.base.system.open_at import open_fifo, open_file
 from node.base.system.optional_calls import lead_session
 from node.base.system.processes import LINUX, send_signal, start_time
 from node.tasks.executor.limits import ProcessLimits
+from node.tasks.executor.needed_output import NeededOutput
 from node.tasks.executor.output_log import STDERR, STDOUT, LogWriter
 from node.tasks.executor.process_tree import ProcessTree, now_s
 from node.tasks.executor.received_job import Received
@@ -83,7 +84,8 @@ class Executor:
         self._pane = pane
         self._folder = folder
         self._job = job
-        self._log = LogWriter(folder, job.output_bytes_max)
+        needed = NeededOutput(folder, job.caller_lease_s)
+        self._log = LogWriter(folder, job.output_bytes_max, needed_start=needed.start)
         self._write: Callable[[int, bytes], None] = self._log.append
         self._flush: Callable[[], None] = _flush_nothing
         if job.masked:
@@ -160,6 +162,7 @@ class Executor:
             command, job.limits, self._control, self._limits, job.term_s, job.grace_s, write, lambda: self._notify(b"+")
         )
         tree.pane = self._pane if self._pane is not None and self._pane.is_kept else None
+        tree.has_room = self._log.has_room
         return tree
 
     def _start_on_terminal(self, tree: ProcessTree, size: tuple[int, int]) -> int:

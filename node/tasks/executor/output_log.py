@@ -18,6 +18,11 @@ import os
 
 from mesh.base.disk import sync_to_disk
 from node.base.system.open_at import open_file, open_inner
+from node.tasks.executor.limits import is_short
+
+TYPE_CHECKING = False
+if TYPE_CHECKING:
+    from collections.abc import Callable
 
 STDOUT = 1
 STDERR = 2
@@ -41,6 +46,11 @@ LISTED_MAX = 1_024
 shown.
 """
 NAME_CHARS = 16
+OVERRUN_BYTES_MAX = 8 << 20
+"""Excess over the size limit at which even output that a caller needs is cut. It takes what is left in the pipes of an
+ended command."""
+FREE_BYTES_MIN = 4 * SEGMENT_BYTES_MAX
+"""Free disk space below which the log of a task with a caller counts as full."""
 
 
 def segment_starts(at: int) -> list[int]:
@@ -92,20 +102,30 @@ class LogWriter:
     """Appends output to a log; above the size limit, its beginning and its end are kept.
 
     Output that cannot be written, on a full disk or after the task has tampered with the log, is counted and leaves a
-    gap, so that the program that prints is not blocked.
+    gap, so that the program that prints is not blocked. Output that the task's caller still needs is not cut: then
+    :meth:`has_room` tells the producer to wait.
 
     Args:
         at: Descriptor of the folder that contains ``log``, kept open by the caller. ``log`` is made on the first
             append; an existing log is continued after its last complete frame.
         bytes_max: Size of all segments together, including frame headers; LOG_BYTES_MIN if that is more.
         raises: Error numbers that an append raises instead, for a writer that can get the output again.
+        needed_start: Returns the offset from which the caller needs the output, or None without a caller.
 
     Raises:
         OSError: ``log`` exists but is not a log.
     """
 
-    def __init__(self, at: int, bytes_max: int, raises: tuple[int, ...] = ()) -> None:
+    def __init__(
+        self,
+        at: int,
+        bytes_max: int,
+        raises: tuple[int, ...] = (),
+        needed_start: Callable[[], int | None] = lambda: None,
+    ) -> None:
         self._raises = raises
+        self._needed_start = needed_start
+        self._waits_for_caller = False
         self.end = 0
         self.lost_bytes = 0
         self.cut_bytes = 0
@@ -145,6 +165,12 @@ class LogWriter:
         self._total_bytes += kept - self._segments[-1][1]
         self._segments[-1][1] = kept
         self.end = starts[-1] + payload
+
+    def has_room(self) -> bool:
+        """Return False while the log is full and its caller needs the output that would be cut next."""
+        if self._waits_for_caller:
+            self._make_room()
+        return not self._waits_for_caller
 
     def append(self, stream: int, payload: bytes) -> None:
         """Append the output of a stream.
@@ -234,17 +260,29 @@ class LogWriter:
 
     def _make_room(self) -> None:
         """Delete segments from the middle, the oldest first, until there is room for one more in size and number."""
-        while self._total_bytes + self._segment_bytes > self._bytes_max or len(self._segments) >= SEGMENTS_MAX:
-            place = self._first_behind_head()
+        self._waits_for_caller = False
+        needed = self._needed_start()
+        bytes_max = self._bytes_max
+        if needed is not None and is_short(self._folder, FREE_BYTES_MIN):
+            bytes_max = min(bytes_max, self._total_bytes)
+        while self._total_bytes + self._segment_bytes > bytes_max or len(self._segments) >= SEGMENTS_MAX:
+            place = self._first_behind_head(bytes_max)
             if place is None:
                 return
+            is_last = place == len(self._segments) - 1
+            # A reader cannot pass lost output at the log's end, so waiting for that would never end.
+            if is_last and (needed is not None or self._fd >= 0):
+                return
+            following = self.end if is_last else self._segments[place + 1][0]
+            if needed is not None and needed < following and self._total_bytes < bytes_max + OVERRUN_BYTES_MAX:
+                self._waits_for_caller = True
+                return
             start, size = self._segments.pop(place)
-            following = self._segments[place][0] if place < len(self._segments) else self.end
             self._remove(start)
             self._total_bytes -= size
             self.cut_bytes += following - start
 
-    def _first_behind_head(self) -> int | None:
+    def _first_behind_head(self, bytes_max: int) -> int | None:
         """Return the index of the first segment after the log's head, which takes half of the size limit.
 
         The head is fixed at the first cut; otherwise a short segment after the gap could later count as part of it.
@@ -253,7 +291,7 @@ class LogWriter:
             total = 0
             for place, (_, size) in enumerate(self._segments):
                 total += size
-                if total > self._bytes_max // 2:
+                if total > bytes_max // 2:
                     self._head_count = place
                     break
         if self._head_count is None and len(self._segments) >= SEGMENTS_MAX:

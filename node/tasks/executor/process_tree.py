@@ -73,6 +73,7 @@ class ProcessTree:
         pane: Controlling terminal of the executor, in whose foreground the command runs; or None.
         spared: Another child of the executor, which is neither waited for nor signalled, and nor are its descendants; 0
             for none, and once it has ended.
+        has_room: Tells whether more output may be read; if not, the command waits at its next write.
 
     Args:
         command: The command.
@@ -102,6 +103,7 @@ class ProcessTree:
         self.leftovers = self.unkillable = 0
         self.terminal: PseudoTerminal | None = None
         self.pane: Pane | None = None
+        self.has_room: Callable[[], bool] = lambda: True
         self._command = command
         self._in_bwrap = uses_bwrap(command)
         self._limits = limits
@@ -216,9 +218,15 @@ class ProcessTree:
     def _round(self) -> None:
         """Wait for the next event and handle it."""
         grew, pause_ms, terminal = False, self._pause_ms(), self.terminal
-        for fd, events in self._poll.poll(
-            pause_ms if terminal is None else min(pause_ms, terminal.prepare(self._poll))
-        ):
+        # The later stages are on a clock, and would end a waiting process before it has written all.
+        is_held = self._stage == RUNNING and not self.has_room()
+        for fd in self._streams:
+            self._poll.register(fd, 0 if is_held else select.POLLIN)
+        if is_held:
+            pause_ms = min(pause_ms, CLOSE_LOOK_MS)
+        if terminal is not None:
+            pause_ms = min(pause_ms, terminal.prepare(self._poll, is_held=is_held))
+        for fd, events in self._poll.poll(pause_ms):
             if fd in self._streams:
                 grew = self._read_stream(fd) or grew
             elif fd == self._hold:

@@ -97,16 +97,16 @@ class PseudoTerminal:
         self._heard_ms = clock()
         self._publish("")
 
-    def prepare(self, poll: select.poll) -> int:
+    def prepare(self, poll: select.poll, *, is_held: bool = False) -> int:
         """Deliver or drop the keys that are due, and register with a poll; returns the milliseconds until the next
-        call.
+        call. With ``is_held``, no output is read.
         """
         now_ms = self._clock()
         self._flush_unread(now_ms)
         self._deliver(now_ms)
         waits = self._end - self._shown > WINDOW_BYTES and now_ms - self._heard_ms < AWAY_MS
         poll.register(self._fifo, select.POLLIN)
-        poll.register(self._master, 0 if waits else select.POLLIN)
+        poll.register(self._master, 0 if waits or is_held else select.POLLIN)
         return 1 if self._queued else LOOK_MS if self._unread or waits else AWAY_MS
 
     def handle(self, fd: int) -> bool:

@@ -52,6 +52,7 @@ from node.base.system.files import opened_folder
 from node.base.system.free_space import DISK_FREE_BYTES_MIN, RESERVE_BYTES
 from node.tasks.agent.config import CONFIG
 from node.tasks.executor.output_log import LogWriter
+from node.tasks.requester.caller_pace import CallerPace, has_caller
 from node.tasks.requester.declined_files import check_files
 from node.tasks.requester.import_result import import_with_artifacts
 from node.tasks.requester.receive_output import OutputReceiver, ResultDownload
@@ -127,6 +128,7 @@ class TaskTracker:
         self._ended = ended
         self._new_send, self._new_keys = trio.open_memory_channel[Key](64)
         self._logs: dict[Key, LogWriter] = {}
+        self._paces: dict[Key, CallerPace] = {}
         self._downloads: dict[Key, ResultDownload] = {}
         self._wake_events: dict[Key, trio.Event] = {}
         self._unsent: set[Key] = set()
@@ -180,6 +182,7 @@ class TaskTracker:
                 now_ms,
                 now_ms + OFFER_LIFE_MS_MAX,
                 task.agent_depth,
+                has_caller(task),
             )
         )
         return encode(Offer(body, self._context.signing_key.sign(Context.OFFER, self._context.mesh, body)))
@@ -225,11 +228,23 @@ class TaskTracker:
         log = self._logs.get(key)
         return log.end if log else 0
 
+    def pace_of(self, task: Task) -> CallerPace | None:
+        """Return the pace of an unfinished task's caller; None if it was started without one."""
+        if task.final or task.key.side != REQUESTED or not has_caller(task):
+            return None
+        if task.key not in self._paces:
+            self._paces[task.key] = CallerPace(self._context.times.caller_lease_s)
+        if task.cancel_asked:  # Its end must not wait for a pager.
+            self._paces[task.key].dismiss()
+        return self._paces[task.key]
+
     async def cancel(self, key: Key, refusal: str = "") -> None:
         """Record a cancellation and send it to the worker, now or when the worker is reachable again.
 
         If cancelled: the cancellation may or may not be recorded.
         """
+        if key in self._paces:
+            self._paces[key].dismiss()
         is_stored_there = await self._cancel_ahead_of_record(key)
         with trio.move_on_after(RECORD_WAIT_S if is_stored_there else math.inf) as recording:
             step = await self._context.advance_requested(key, CancelAsked(refusal))
@@ -413,7 +428,7 @@ class TaskTracker:
             OSError: The directory is not the one that was made for the task, or holds no valid log.
         """
         with opened_folder(self._context.folder_of(task.key), task.inode) as at:
-            self._logs[task.key] = await self._wait_for_log(at)
+            self._logs[task.key] = await self._wait_for_log(at, self.pace_of(task))
             try:
                 self._downloads[task.key] = ResultDownload(at)
                 yield
@@ -434,6 +449,7 @@ class TaskTracker:
         self._pack_sender.release(key)
         self._last_seen.forget(key)
         self._logs.pop(key).close()
+        self._paces.pop(key, None)
         if (download := self._downloads.pop(key, None)) is not None:
             download.close()
         self._wake_events.pop(key, None)
@@ -441,10 +457,11 @@ class TaskTracker:
         self._context.without_room.discard(key)
         self._confirmed_cancels.discard(key)
 
-    async def _wait_for_log(self, at: int) -> LogWriter:
+    async def _wait_for_log(self, at: int, pace: CallerPace | None) -> LogWriter:
+        needed_start = pace.needed_start if pace else lambda: None
         while True:
             try:
-                return LogWriter(at, self._context.settings.output_bytes_max, NO_ROOM_ERRORS)
+                return LogWriter(at, self._context.settings.output_bytes_max, NO_ROOM_ERRORS, needed_start)
             except OSError as error:
                 if error.errno not in (*NO_ROOM_ERRORS, errno.EMFILE, errno.ENFILE):
                     raise
@@ -719,14 +736,16 @@ class TaskTracker:
         request = TASK_MESSAGES.encode(follow)
         channel = await self._context.channels.open_channel(task.worker, PURPOSE_FOLLOW.number, request, bulk=True)
         receiver = OutputReceiver(log)
+        pace = self._paces.get(task.key)
         turn_end_s = trio.current_time() + TURN_S
         message = None
         async with self._connected(task.key), closing(channel):
             while True:
-                # Each turn gets at least one message, and a result that has begun is not interrupted.
-                gives_way = isinstance(message, Output | TaskReport) and outputs.borrowed_tokens > OUTPUTS_MAX // 2
+                # Each turn gets at least one message if there is room, and a result that has begun is not interrupted.
+                may_end = isinstance(message, Output | TaskReport) or not log.has_room()
+                gives_way = may_end and outputs.borrowed_tokens > OUTPUTS_MAX // 2
                 with trio.move_on_at(turn_end_s if gives_way else math.inf) as turn:
-                    message = await receive_message(channel)
+                    message = await (pace.receive(channel, log) if pace else receive_message(channel))
                 if turn.cancelled_caught:
                     return
                 if isinstance(message, Output | OutputGap):

@@ -312,6 +312,7 @@ class _Dispatcher:
         inner = Call(
             self._call.operation,
             {**self._call.args, "later_part": worker.first is not None},
+            pid=self._call.caller.pid,
             agent=self._call.agent,
             on_event=lambda event: self._post.send((number, event)),
         )

@@ -62,6 +62,7 @@ class PartsFollower:
             inner = Call(
                 self._call.operation,
                 self._call.args,
+                pid=self._call.caller.pid,
                 agent=self._call.agent,
                 on_event=lambda event: post.send((number, event)),
             )

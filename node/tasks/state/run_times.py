@@ -27,6 +27,8 @@ class RunTimes:
         abandoned_s: Time after which a command whose input is incomplete is cancelled, if nothing sends the rest.
         slack_s: Time an executor may take beyond its limits before it is asked to end again, and once more before
             it is killed.
+        caller_lease_s: Time without a sign of the ``run`` that started a task, after which a full log no longer waits
+            for it. It outlasts the restart of a node.
     """
 
     reach_s: float = 10.0
@@ -42,6 +44,7 @@ class RunTimes:
     liveness_s: float = 5.0
     abandoned_s: float = 120.0
     slack_s: float = 60.0
+    caller_lease_s: float = 30.0
 
     def wait_ms(self, *, is_detached: bool, typed_timeout_s: int | None = None) -> int:
         """Return the time for which a new task waits for its machine. A default running time does not shorten it."""

@@ -211,6 +211,7 @@ def build_job_spec(
         term_s=context.times.term_s,
         grace_s=context.times.grace_s,
         output_bytes_max=settings.output_bytes_max,
+        caller_lease_s=context.times.caller_lease_s,
         sandbox=sandbox,
         masked=(*variables.values(), *agent_setup.secrets),
         stdin=agent_setup.stdin + appended.encode(),

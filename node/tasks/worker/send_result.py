@@ -10,7 +10,7 @@ import trio
 
 from mesh.base.names import TaskId
 from mesh.base.ports import Channel
-from node.base.messages.tasks import TASK_MESSAGES, TaskReport
+from node.base.messages.tasks import TASK_MESSAGES, OutputNeeded, TaskReport
 from node.base.messages.transfer import RESULT_CHUNK_BYTES_MAX, ResultChunk, ResultTaken
 from node.base.peers.channels import receive_message
 from node.base.system.disk import Descriptor
@@ -49,7 +49,10 @@ async def send_result(context: TaskContext, channel: Channel, at: int, offset: i
             detail=report.detail or "the result of this task is no longer on the machine that ran it",
         )
     await channel.send(TASK_MESSAGES.encode(report))
-    if isinstance(await receive_message(channel), ResultTaken):
+    reply = await receive_message(channel)
+    while isinstance(reply, OutputNeeded):
+        reply = await receive_message(channel)
+    if isinstance(reply, ResultTaken):
         await context.store.mark_fetched(
             Key(WORKED, channel.peer, TaskId(report.task), report.attempt), context.now_ms()
         )

@@ -39,6 +39,7 @@ from node.base.messages.tasks import (
     OfferBody,
     Output,
     OutputGap,
+    OutputNeeded,
     OutputReady,
     TaskReport,
     TaskSpec,
@@ -50,6 +51,7 @@ from node.base.peers.purposes import PURPOSE_CANCEL
 from node.base.supervisor import contained
 from node.tasks.agent.config import CONFIG, read_config_untrusted
 from node.tasks.agent.setup import check_agent
+from node.tasks.executor.needed_output import write_needed
 from node.tasks.launcher.executor_handle import prepare_folder
 from node.tasks.policy import Ask, Deny, Verdict, check_requester, decide
 from node.tasks.state.agent_spec import is_valid_spec
@@ -262,9 +264,9 @@ class TaskServer:
         if refused is not None:
             return self._refuse(fresh, *refused)
         with context.mirrors.arriving(context.mirror_of(fresh), context.extra_mirror_of(fresh)):
-            return await self._receive_and_record(channel, fresh)
+            return await self._receive_and_record(channel, fresh, has_caller=body.has_caller)
 
-    async def _receive_and_record(self, channel: Channel, fresh: Task) -> TaskReport:
+    async def _receive_and_record(self, channel: Channel, fresh: Task, *, has_caller: bool) -> TaskReport:
         key = fresh.key
         try:
             await self._receive_tree(channel, fresh)
@@ -275,6 +277,10 @@ class TaskServer:
             with trio.CancelScope(shield=True):
                 await self._queue.discard(key)
             raise
+        if has_caller and fresh.spec.prints_to_caller:
+            # Before the start, since a command can fill its log sooner than the requester follows it.
+            with self._context.opened(fresh) as at:
+                write_needed(at, 0, creates=True)
         async with self._recording:
             return await self._record(fresh)
 
@@ -453,11 +459,20 @@ class TaskServer:
 
             await wait_for_folder(context, task, cluster, lambda why: None)
         with context.opened(context.store.get(key)) as at, closing(LogReader(at, follow.offset)) as reader:
-            await self._send_pieces(channel, follow, key, reader, at, only_states=only_states)
+            async with trio.open_nursery() as nursery:
+                if not only_states:
+                    nursery.start_soon(_receive_needs, channel, at)
+                ended = await self._send_pieces(channel, follow, key, reader, at, only_states=only_states)
+                nursery.cancel_scope.cancel()
+            if ended is not None:
+                if ended.spec.step is not None:
+                    await step_files.send(channel, step_files.load(context, ended, step_files.REPORT))
+                await send_result(context, channel, at, follow.result_offset, self._queue.report(ended))
 
     async def _send_pieces(
         self, channel: Channel, follow: Follow, key: Key, reader: LogReader, at: int, *, only_states: bool
-    ) -> None:
+    ) -> Task | None:
+        """Send output and reports; returns the task if it has ended and its result is to follow."""
         context = self._context
         last_report: TaskReport | None = None
         install_end = OFFSET_MAX
@@ -465,13 +480,13 @@ class TaskServer:
             changed, state_changed = context.signals.next_output(key), context.signals.next(key)
             task = context.store.get(key)
             if only_states and (task is None or task.final):
-                return
+                return None
             if task is None:
                 await channel.send(TASK_MESSAGES.encode(TaskUnknown(follow.task, follow.attempt)))
-                return
+                return None
             pieces = reader.read_to(task.output_bytes) if task.final else reader.read()
             if only_states and pieces:
-                return
+                return None
             if pieces and install_end == OFFSET_MAX:
                 install_end = find_install_end(at, task.spec)
             for piece in pieces:
@@ -479,21 +494,24 @@ class TaskServer:
             if not task.final and any(isinstance(piece, Gap) for piece in pieces):
                 with trio.move_on_after(GAP_PAUSE_S):
                     await state_changed.wait()
-            report = self._queue.report(task)
             if task.final and not pieces:
-                if task.spec.step is not None:
-                    await step_files.send(channel, step_files.load(context, task, step_files.REPORT))
-                await send_result(context, channel, at, follow.result_offset, report)
-                return
+                return task
+            report = self._queue.report(task)
             if report != last_report and not task.final:
                 await channel.send(TASK_MESSAGES.encode(report))
                 last_report = report
             if task.terminal is not None and task.state == "running":
-                return
+                return None
             if not pieces:
                 # The queue wakes only the tasks at its front when their positions change.
                 with trio.move_on_after(POSITION_PERIOD_S if report.ahead else math.inf):
                     await changed.wait()
+
+
+async def _receive_needs(channel: Channel, at: int) -> None:
+    """Pass the requester's reports about its caller on to the executor."""
+    while (message := await receive_message(channel)) is not None:
+        write_needed(at, expected(OutputNeeded, message).offset)
 
 
 def _as_message(piece: Piece, install_end: int, folder: Path) -> Output | OutputGap:

@@ -217,7 +217,7 @@ async def test_a_task_that_writes_faster_than_the_connection_leaves_few_gaps(
     # first gap, two at the news of the start, one at the end, and the cut in the requester's own log.
     monkeypatch.setattr("node.tasks.worker.server.GAP_PAUSE_S", 2 * DEADLINE_S)
     async with pair(tmp_path, output_bytes_max=1 << 20) as two:
-        over = await two.asks.wait_final((await two.sh("head -c 60000000 /dev/zero")).key)
+        over = await two.asks.wait_final((await two.sh("head -c 60000000 /dev/zero", detach=True)).key)
         out, _, gaps = await output(two.asks, over.key)
         assert len(out) + sum(gap.end - gap.start for gap in gaps) == 60_000_000
         assert len(gaps) <= 5
@@ -402,7 +402,7 @@ async def test_a_follower_has_every_byte_once_through_restarts_of_both_sides_and
 async def test_cut_output_is_marked_here_too(tmp_path: Path):
     """Head, mark and tail, the true exit code, on both machines."""
     async with pair(tmp_path, output_bytes_max=2 << 20) as two:
-        task = await two.sh("echo head; head -c 30000000 /dev/zero | tr '\\0' x; echo tail; exit 4")
+        task = await two.sh("echo head; head -c 30000000 /dev/zero | tr '\\0' x; echo tail; exit 4", detach=True)
         over = await two.asks.wait_final(task.key)
         there = two.works.task(task.text_id)
         for runs, key in ((two.works, there.key), (two.asks, over.key)):

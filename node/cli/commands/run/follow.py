@@ -51,8 +51,23 @@ def exit_of_task(task: replies.Task) -> int:
 
     Returns:
         The exit code of the task, 128+n after signal n, 127 (not found), 126 (not executable), 124 (out of time),
-        130 (cancelled), or 125 for errors of HiveMesh.
+        130 (cancelled), or 125 for errors of HiveMesh, such as missing output.
     """
+    return EXIT_OF_RUN_FAULT if task.get("missing_output_bytes") else _exit_of_command(task)
+
+
+def with_missing_output(task: replies.Task, missing_bytes: int) -> replies.Task:
+    """Add to a task how much of its output this command could not print, if any."""
+    return {**task, "missing_output_bytes": missing_bytes} if missing_bytes else task
+
+
+def missing_output_text(task: replies.Task) -> str:
+    """Say how much of a task's output is missing, and name the exit code that 125 hides."""
+    missing = size(task["missing_output_bytes"])
+    return f"the output is incomplete, by {missing}B; the command's own exit code was {_exit_of_command(task)}"
+
+
+def _exit_of_command(task: replies.Task) -> int:
     state, code = task.get("state"), task.get("exit_code")
     if state in _EXIT_OF_STATE:
         return _EXIT_OF_STATE[str(state)]
@@ -158,7 +173,7 @@ def follow(
                     raise
                 line.clear()
                 conversation = stack.enter_context(
-                    resume(console, known["task"], output.at, show_output, line.wanted, gone)
+                    resume(console, known["task"], output.at, show_output, line.wanted, gone, is_starter=cancels)
                 )
             except OutputLost as lost:
                 if cancels and known["task"]:
@@ -170,7 +185,7 @@ def follow(
                 line.clear()
                 output.show_installs(conversation.result)
                 output.finish()
-                return conversation.result
+                return with_missing_output(conversation.result, output.missing_bytes)
 
 
 class _Input:
@@ -219,6 +234,7 @@ class TaskOutput:
     ) -> None:
         self._fields = fields
         self.at = at
+        self.missing_bytes = 0
         self.wanted = wanted
         self.notice_end = 0
         self.installs = InstallOutput(console)
@@ -254,6 +270,11 @@ class TaskOutput:
             return data[-1:].decode("utf-8", "replace")
         self._agent.take(str(event.get("stream")), data)
         return ""
+
+    def skip(self, gap: Mapping[str, object]) -> None:
+        """Count output that is stored nowhere."""
+        self.at = _offset(gap, "to")
+        self.missing_bytes += self.at - _offset(gap, "from")
 
     def show_installs(self, task: replies.Task) -> None:
         """Print the output of installs that was held back, if the task has ended in one of them."""
@@ -317,6 +338,8 @@ def _read(
             if kind == "install":
                 output.installs.extend_to(_offset(event, "until"))
                 continue
+            if kind == "gap":
+                output.skip(event)
             line.clear()
             if prompts is not None and _take_prompt(prompts, event, line, output):
                 continue
@@ -365,7 +388,15 @@ def _take_prompt(prompts: PromptsInPlace, event: Mapping[str, object], line: Liv
 
 
 def resume(
-    console: Console, task: str, since: int, show_output: bool, live: bool, gone: NodeGone, *, quiet: bool = False
+    console: Console,
+    task: str,
+    since: int,
+    show_output: bool,
+    live: bool,
+    gone: NodeGone,
+    *,
+    is_starter: bool,
+    quiet: bool = False,
 ) -> Conversation:
     """Wait for this machine's node to restart, and follow the task again from byte ``since``. Ctrl-C ends the wait.
 
@@ -373,7 +404,9 @@ def resume(
         NodeGone: The node did not restart; the task continues.
     """
     operation, args = (
-        ("logs", {"task": task, "since": since, "follow": True}) if show_output else ("wait", {"task": task})
+        ("logs", {"task": task, "since": since, "follow": True, "is_starter": is_starter})
+        if show_output
+        else ("wait", {"task": task})
     )
     args |= note_arguments(console)
     if conversation := reconnect(console, operation, args | ({"live": True} if live else {}), quiet=quiet):
@@ -634,10 +667,10 @@ def end(task: replies.Task, console: Console, *, tree: object = None) -> int:
     Returns:
         The exit code.
     """
-    code = exit_of_task(task)
     if console.as_json:
         console.json(task)
-        return code
+        return exit_of_task(task)
+    code = _exit_of_command(task)
     for note in task.get("notes") or ():
         console.note(shown(note))
     detail, has_remarks, remarks = str(task.get("detail") or "").partition(NOTE)
@@ -672,4 +705,6 @@ def end(task: replies.Task, console: Console, *, tree: object = None) -> int:
         if lacks_folder:  # Its hint is no second cause, but the way on.
             causes.reverse()
         say(f"{text}: {'; '.join(causes)}" if causes else text)
-    return code
+    if task.get("missing_output_bytes"):
+        console.warn(f"hivemesh: on {shown(task.get('name'))}, {missing_output_text(task)}")
+    return exit_of_task(task)

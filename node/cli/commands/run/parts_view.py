@@ -14,7 +14,14 @@ from mesh.base.errors import EXIT_OF_RUN_FAULT
 from mesh.base.printable import duration
 from node.base import replies
 from node.base.operations.protocol import FINAL, NOTE
-from node.cli.commands.run.follow import TaskOutput, end, exit_of_task, print_event
+from node.cli.commands.run.follow import (
+    TaskOutput,
+    end,
+    exit_of_task,
+    missing_output_text,
+    print_event,
+    with_missing_output,
+)
 from node.cli.commands.run.prefixed_lines import PrefixedLines
 from node.cli.console import Console, columns_of, counted, shown
 from node.cli.shared.tasks import task_report
@@ -87,6 +94,8 @@ class PartsView:
         elif kind == "install":
             self._outputs[self._current].installs.extend_to(event["until"])
         else:
+            if kind == "gap":
+                self._outputs[self._current].skip(event)
             print_event(self._console, event, {"name": machine_of(self.parts[self._current])})
 
     def _begin(self, event: Mapping[str, Any]) -> None:
@@ -122,6 +131,10 @@ class PartsView:
         data = self._outputs[number].installs.take(event["offset"], data)
         self._console.output(event["stream"], self._lines[number][event["stream"]].take(data))
 
+    def _with_missing_output(self, tasks: Sequence[replies.Task]) -> list[replies.Task]:
+        missing_bytes = {number: output.missing_bytes for number, output in self._outputs.items()}
+        return [task and with_missing_output(task, missing_bytes.get(number, 0)) for number, task in enumerate(tasks)]
+
     def flush(self) -> None:
         """Print what was held back."""
         for number in self._outputs:
@@ -130,6 +143,7 @@ class PartsView:
     def end(self, tasks: Sequence[replies.Task], *, tree: object) -> int:
         """Print how the parts ended, and return the highest of their exit codes."""
         console = self._console
+        tasks = self._with_missing_output(tasks)
         for number, task in enumerate(tasks):
             self._close_output(number, task or {})
         self.flush()
@@ -298,7 +312,7 @@ class ScheduleView(PartsView):
         """Print how the run ended, and return its exit code."""
         console, stopped = self._console, result["stopped"]
         self.flush()
-        for part, task in zip(self.parts, result["tasks"], strict=True):
+        for part, task in zip(self.parts, self._with_missing_output(result["tasks"]), strict=True):
             part |= {"name": task["name"] if task else None, "task": task, "exit_code": exit_of_part(task)}
             if task is None:
                 part["detail"] = "the run was stopped" if stopped else "no machine was left to take it"
@@ -347,6 +361,8 @@ class ScheduleView(PartsView):
         named = shown(task["task"][:12])
         if task["state"] not in FINAL:
             self._console.warn(f"{where}: unreachable, may still run; hivemesh logs {named} -f")
+        elif task.get("missing_output_bytes"):
+            self._console.warn(f"{where}: {missing_output_text(task)}")
         elif task["state"] != "done":
             has_code = task["state"] == "failed" and task["exit_code"] is not None
             outcome = f"exit code {task['exit_code']}" if has_code else state_of(task)

@@ -20,7 +20,7 @@ from node.base.operations.protocol import DATA_BYTES_MAX
 from node.base.system.late_keys import BEAT_S, LATE_MS, KeySender, Stamp, steady_ms
 from node.base.system.tty_frames import CELLS_MAX, KEYS_BYTES_MAX, REASONS, WINDOW_BYTES, TtyFrame
 from node.cli.client import Conversation, NodeGone, connect, request_line, stream
-from node.cli.commands.run.follow import Detached, print_event, resume
+from node.cli.commands.run.follow import Detached, print_event, resume, with_missing_output
 from node.cli.commands.run.install_output import InstallOutput
 from node.cli.commands.terminal.local_terminal import LocalTerminal, open_local_terminal
 from node.cli.console import Console, shown
@@ -66,7 +66,7 @@ def follow_tty(console: Console, args: Mapping[str, object]) -> replies.Task:
                     if not viewer.known:
                         raise
                     conversation = stack.enter_context(
-                        resume(console, viewer.known["task"], viewer.at, True, False, gone, quiet=True)
+                        resume(console, viewer.known["task"], viewer.at, True, False, gone, is_starter=True, quiet=True)
                     )
     except (KeyboardInterrupt, SystemExit):
         if viewer.known:
@@ -87,6 +87,7 @@ class _Viewer:
     def __init__(self, console: Console) -> None:
         self.known: dict[str, str] = {}
         self.at = 0
+        self._missing_bytes = 0
         self._console = console
         self._line = LiveLine(console)
         self._installs = InstallOutput(console)
@@ -107,6 +108,8 @@ class _Viewer:
                 self._line.clear()
                 if event.get("stream") == "stdout" or (kind, event.get("state")) == ("state", "running"):
                     self._take_terminal()
+            if kind == "gap":
+                self._missing_bytes += event["to"] - event["from"]
             if kind in ("output", "gap"):
                 self._show(event, data)
             elif kind == "install":
@@ -119,7 +122,7 @@ class _Viewer:
         if self._keys is None:
             self._line.clear()
             self._console.output("stderr", self._installs.finish(ended))
-        return ended
+        return with_missing_output(ended, self._missing_bytes)
 
     def _take_terminal(self) -> None:
         terminal = self._stack.enter_context(open_local_terminal())

@@ -189,8 +189,8 @@ REPLIES = {
     "start": "OrderFailed StartOffer TerminalStarted",
     "sync": "OfferChunk OfferReply",
     "tasks": """
-        Answered Capacity InputChunk InputTaken Lent Output OutputGap OutputReady PackChunk PackEnd ResultChunk
-        ResultTaken StepFileChunk TaskReport TaskUnknown TtyState Values WantPack WantStepFiles
+        Answered Capacity InputChunk InputTaken Lent Output OutputGap OutputNeeded OutputReady PackChunk PackEnd
+        ResultChunk ResultTaken StepFileChunk TaskReport TaskUnknown TtyState Values WantPack WantStepFiles
     """,
     "terminals": "OrderDone OrderFailed ResultChunk ResultTaken",
     "unclaimed": "UnclaimedList",

@@ -144,7 +144,7 @@ async def test_repeated_and_overlapping_output_is_stored_once_with_its_gaps(tmp_
 async def test_too_many_gaps_end_the_transfer_and_create_few_files(tmp_path: Path):
     """A hostile worker could otherwise create a file for every gap that it reports, with almost no payload."""
     async with scripted(tmp_path) as s:
-        task = await s.start()
+        task = await s.start(detach=True)
         await s.reply(PURPOSE_OFFER.number, report(task, "running"))
         channel = await s.take(PURPOSE_FOLLOW.number)
 

@@ -25,7 +25,7 @@ async def test_a_task_is_final_only_when_its_result_has_arrived(tmp_path: Path):
     transfer.
     """
     async with scripted(tmp_path) as s:
-        task = await s.start()
+        task = await s.start(detach=True)
         over = report(task, len(NOTHING))
         await s.reply(PURPOSE_OFFER.number, over)
         await s.reply(PURPOSE_FOLLOW.number, ResultChunk(0, NOTHING[:7]), over)

@@ -71,6 +71,7 @@ def test_numbers_are_fixed():
         80: "Withdraw",
         81: "FollowStates",
         82: "OutputReady",
+        83: "OutputNeeded",
         92: "AskCapacity",
         93: "Capacity",
         94: "Lend",

@@ -11,8 +11,10 @@ from pathlib import Path
 import pytest
 
 from node.base.system.open_at import open_folder
+from node.tasks.executor import output_log
 from node.tasks.executor.output_log import (
     FRAME_BYTES_MAX,
+    OVERRUN_BYTES_MAX,
     SEGMENTS_MAX,
     STDERR,
     STDOUT,
@@ -21,6 +23,7 @@ from node.tasks.executor.output_log import (
     segment_starts,
     whole_frames,
 )
+from node.tasks.state.output_reader import Frame, LogReader
 
 BIG = 1 << 30
 SMALL = 17 * FRAME_BYTES_MAX
@@ -90,6 +93,30 @@ def test_the_size_limit_keeps_head_and_tail_and_is_never_exceeded(tmp_path: Path
     assert writer.cut_bytes == writer.end - kept > 0
     assert (folder / f"{starts[0]:016x}").read_bytes()[5:11] == b"000000"
     assert b"000199" in (folder / f"{starts[-1]:016x}").read_bytes()
+
+
+@pytest.mark.parametrize("is_disk_short", [False, True])
+def test_a_full_log_waits_for_its_caller_and_cuts_only_behind_it(
+    tmp_path: Path, at: int, monkeypatch: pytest.MonkeyPatch, is_disk_short: bool
+):
+    monkeypatch.setattr(output_log, "is_short", lambda *_: is_disk_short)
+    reader = LogReader(at)
+    writer = LogWriter(at, SMALL, needed_start=lambda: reader.offset)
+    while writer.end < 4 * SMALL:
+        while writer.has_room():
+            writer.append(STDOUT, bytes(20_000))
+        assert size_of(tmp_path / "log") <= (3 * FRAME_BYTES_MAX if is_disk_short else SMALL + 20_005)
+        assert {type(piece) for piece in reader.read()} == {Frame}
+    reader.close()
+    writer.close()
+
+
+def test_output_that_cannot_wait_for_the_caller_is_bounded_too(tmp_path: Path, at: int):
+    with closing(LogWriter(at, SMALL, needed_start=lambda: 0)) as writer:
+        writer.append(STDOUT, bytes(OVERRUN_BYTES_MAX))
+        assert not writer.cut_bytes
+        writer.append(STDOUT, bytes(3 * SMALL))
+    assert size_of(tmp_path / "log") <= SMALL + OVERRUN_BYTES_MAX + FRAME_BYTES_MAX
 
 
 def test_there_is_one_gap_whatever_the_sizes(tmp_path: Path, at: int):

@@ -139,7 +139,6 @@ async def seven(call):
     await call.event({"kind": "task", "task": TASK})
     await call.event({"kind": "untracked", "files": [{"path": "a\x1b.txt", "bytes": 4}], "count": 3, "bytes": 12})
     await call.event({"kind": "note", "text": "a note"})
-    await call.event({"kind": "gap", "from": 5, "to": 9})
     await call.event({"kind": "state", "state": "running"})
     await call.output("stdout", 0, OUT)
     await call.output("stderr", len(OUT), ERR)
@@ -164,7 +163,24 @@ def test_both_streams_come_apart_and_the_exit_code_is_the_run_s(tmp_path, words)
     assert b"\x1b" not in done.stderr
     assert b"a\\x1b.txt" in done.stderr
     assert b"a note" in done.stderr
-    assert b"byte 5 to 9 was not stored" in done.stderr
+
+
+@pytest.mark.parametrize(
+    "words", [["run", "mini", "-q", "--", "x"], ["run", "mini", "--apply", "--", "x"], ["logs", "a", "-f"]]
+)
+def test_missing_output_ends_with_125_and_names_the_command_s_code(tmp_path, words):
+    async def cut(call):
+        await call.event({"kind": "task", "task": TASK})
+        await call.event({"kind": "gap", "from": 5, "to": 9})
+        return {**TASK, "state": "done", "exit_code": 0, "tree": "a" * 40, "result": None}
+
+    with FakeDaemon(find_home(str(tmp_path), {}), {"run": cut, "logs": cut}):
+        ran = call_process(tmp_path, *words)
+    assert ran.code == 125
+    assert ran.err.splitlines()[-2:] == [
+        "hivemesh: output from byte 5 to 9 was not stored",
+        "hivemesh: on mini, the output is incomplete, by 4B; the command's own exit code was 0",
+    ]
 
 
 def test_as_json_each_piece_is_a_line_and_the_last_is_the_task(tmp_path):
@@ -373,7 +389,7 @@ def test_a_node_that_comes_back_is_followed_on_where_the_output_stood(tmp_path):
         assert running.communicate(timeout=20)[0] == b"two\n"
     assert running.returncode == 9
     notes = {"compare": True, "in_words": True, "once": True}
-    assert again.asked == [("logs", {"task": "aaaabbbbcccc", "since": 4, "follow": True, **notes})]
+    assert again.asked == [("logs", {"task": "aaaabbbbcccc", "since": 4, "follow": True, "is_starter": True, **notes})]
 
 
 def test_a_machine_that_falls_silent_is_named_once_and_again_when_it_is_back(tmp_path):
