@@ -40,7 +40,7 @@ def test_only_the_caller_slows_a_command_and_it_gets_every_byte_across_restarts(
         until("the logs are full", lambda: newest(mini).get("output_bytes", 0) > 2 * LOG_BYTES)
         for node in (mini, laptop):
             node.end()
-            node.up()
+            node.up(listen=node.facts["listen"][0])
             until("they are linked", lambda: laptop.sees(mini) and mini.sees(laptop))
         task = newest(mini)
         assert task["state"] == "running"
