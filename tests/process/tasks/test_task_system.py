@@ -168,7 +168,7 @@ async def test_twenty_megabytes_stream_and_are_kept_here(tmp_path: Path):
 
 
 async def test_the_tree_as_it_is_now_is_there(tmp_path: Path):
-    """A changed, an untracked and an unpushed file; the command finds a clean work tree at a stated commit."""
+    """A changed, an untracked and an unpushed file; the command finds them as they are here."""
     folder = repository(tmp_path / "shop", tracked="old\n")
     (folder / "tracked").write_text("changed\n")
     (folder / "untracked").write_text("new\n")
@@ -181,7 +181,7 @@ async def test_the_tree_as_it_is_now_is_there(tmp_path: Path):
         assert [file.path for file in begun.untracked] == ["untracked"]
         over = await two.asks.wait_final(begun.task.key)
         out, err, _ = await output(two.asks, over.key)
-        assert out == b"changed\nnew\n" + str(over.spec.tree).encode() + b"\n", err
+        assert out.decode() == f"changed\nnew\n M tracked\n?? untracked\n{git(folder, 'rev-parse', 'HEAD')}\n", err
         assert (over.state, over.spec.project) == ("done", "shop")
         assert git(folder, "status", "--short").splitlines() == ["M tracked", "?? untracked"]
         for machine in (two.laptop, two.mini):
