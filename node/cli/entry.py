@@ -19,7 +19,7 @@ from node.cli.parser import HELP_OPTIONS, GlobalOptions, masked
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
-    from typing import IO, TextIO
+    from typing import IO, Any
 
 COMMAND_CHARS_MAX = 400
 """Characters of a refused command that is repeated in a hint; a longer one is left out."""
@@ -86,7 +86,7 @@ def _open_null(flags: int, mode: str) -> IO[str]:
     return os.fdopen(descriptor, mode)
 
 
-def _with_buffer(stream: TextIO) -> TextIO:
+def _with_buffer(stream: Any) -> Any:
     """Undo ``PYTHONUNBUFFERED``, with which the rest of a write is dropped if a signal such as Ctrl-Z interrupts it."""
     if stream not in (sys.__stdout__, sys.__stderr__) or not isinstance(stream.buffer, io.RawIOBase):
         return stream
@@ -105,7 +105,7 @@ def _repair_streams() -> None:
     sys.stdout = _with_buffer(sys.stdout)
     sys.stderr = _with_buffer(sys.stderr)
     for stream in (sys.stdout, sys.stderr):
-        stream.reconfigure(errors="backslashreplace")  # type: ignore[union-attr]  # both are text streams
+        stream.reconfigure(errors="backslashreplace")
 
 
 def _with_own_command(hint: str, given: GlobalOptions) -> str:
