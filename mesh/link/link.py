@@ -45,7 +45,7 @@ from mesh.link.frames import (
 from mesh.link.handshake import Session
 from mesh.link.keepalive import BUDGET_BYTES_MIN, SILENT_S, TICK_S, Liveness, LivenessAction, PayloadBudget
 from mesh.link.lease import Lease
-from mesh.link.mux import WINDOW_BYTES, Mux
+from mesh.link.mux import BUSY, WINDOW_BYTES, Mux
 from mesh.link.send_window import SendWindow
 from mesh.link.ticks import next_tick
 from mesh.link.transport import CLOSE_S, Pipe
@@ -565,7 +565,7 @@ class Link:
         try:
             self._to_incoming.send_nowait(Incoming(channel, opened.purpose, opened.request))
         except trio.WouldBlock:
-            self._mux.close_channel(opened.channel, "too many channels are waiting on the other machine")
+            self._mux.close_channel(opened.channel, BUSY)
         else:
             self._channels[opened.channel] = channel
 

@@ -70,6 +70,8 @@ GROWTH_BYTES_MAX = 16 * 1024 * 1024
 """By how much the windows of a link's bulk channels may grow on a long line, all together."""
 CHANNELS_EACH_MAX = 128
 """Maximum number of channels each side may have open at a time: 256 per link."""
+BUSY = "busy"
+"""Reason with which a channel is closed for lack of room, before any handler has seen its request."""
 STREAM_QUEUE_BYTES_MAX = 2 * 1024 * 1024
 """Maximum size of the record messages that wait for one link. Beyond it the sender waits for room, or leaves the
 records to the next comparison of both stores."""
@@ -401,7 +403,7 @@ class Mux:
         self._purposes[number] = purpose
         self._windows_bytes += flow.window
         if refused:
-            self._close(flow, "too many channels are open")
+            self._close(flow, BUSY)
 
     def _on_credit(self, number: int, amount_bytes: int) -> None:
         flow = self._flows.get(number)

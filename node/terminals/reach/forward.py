@@ -14,7 +14,8 @@ from mesh.base.errors import MeshError, Unreachable
 from mesh.base.names import NodeId
 from mesh.base.ports import Channel
 from node.base.messages.reach import PIECE_BYTES_MAX, Accepted, Connect, Piece
-from node.terminals.reach.remote import Requests, open_plain_nursery, receive, send
+from node.base.peers.asking import was_turned_away
+from node.terminals.reach.remote import REPLY_S, Requests, open_plain_nursery, receive, send
 
 CONNECTIONS_MAX = 64
 """Connections of all ports that this machine forwards; further ones wait. A link has room for twice as many channels.
@@ -22,7 +23,7 @@ CONNECTIONS_MAX = 64
 BULK_MAX = 8
 """Connections with a large window and a low priority; the windows of more would leave no room for other channels."""
 PAUSE_S = 0.1
-"""Pause after the system has refused to accept a connection."""
+"""Pause after the system has refused to accept a connection, and before one is tried again."""
 
 
 class ConnectionBroken(Unreachable):
@@ -71,16 +72,12 @@ def _linger(stream: trio.SocketStream, *, reset: bool) -> None:
         stream.setsockopt(socket.SOL_SOCKET, socket.SO_LINGER, struct.pack("ii", reset, 0))
 
 
-async def _is_accepted(channel: Channel, deadline_s: float) -> bool:
-    """Read the reply to a connection; before the deadline, a missing server gives a pause and False, not an error."""
-    try:
-        await receive(channel, Accepted)
-    except MeshError as error:
-        if error.reason != "no_server" or trio.current_time() >= deadline_s:
-            raise
-        await trio.sleep(PAUSE_S)
-        return False
-    return True
+def _patience_s(error: MeshError, server_patience_s: float) -> float:
+    """Return the time for which a connection that was not accepted is tried again."""
+    # Closed channels hold their room until both ends know it, and other work may fill the link.
+    if was_turned_away(error) or (isinstance(error, Unreachable) and error.reason == "limit"):
+        return REPLY_S
+    return server_patience_s if error.reason == "no_server" else 0
 
 
 class Forwarder:
@@ -149,20 +146,39 @@ class Forwarder:
         report: Callable[[MeshError | None], None],
         patience_s: float,
     ) -> None:
-        bulk, accepted = self._bulk < BULK_MAX, False
+        bulk = self._bulk < BULK_MAX
         self._bulk += bulk
-        deadline_s = trio.current_time() + patience_s
+        begun_s = trio.current_time()
         try:
             async with reset_unless_spliced(stream):
-                while not accepted:
-                    async with self._requests.open(node, request, bulk=bulk) as channel:
-                        channel.keep()
-                        if accepted := await _is_accepted(channel, deadline_s):
-                            report(None)
-                            await splice(stream, channel)
-        except MeshError as error:
-            if not accepted:
-                report(error)
+                while error := await self._connect(stream, request, node, report, bulk=bulk):
+                    if trio.current_time() - begun_s >= _patience_s(error, patience_s):
+                        report(error)
+                        return
+                    await trio.sleep(PAUSE_S)
         finally:
             self._bulk -= bulk
             self._room.release()
+
+    async def _connect(
+        self,
+        stream: trio.SocketStream,
+        request: Connect,
+        node: NodeId,
+        report: Callable[[MeshError | None], None],
+        *,
+        bulk: bool,
+    ) -> MeshError | None:
+        """Carry a connection until it ends; returns the error if the other machine has not accepted it."""
+        is_accepted = False
+        try:
+            async with self._requests.open(node, request, bulk=bulk) as channel:
+                channel.keep()
+                await receive(channel, Accepted)
+                is_accepted = True
+                report(None)
+                await splice(stream, channel)
+        except MeshError as error:
+            if not is_accepted:
+                return error
+        return None

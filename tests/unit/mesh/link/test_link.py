@@ -164,7 +164,7 @@ async def test_a_full_stream_refuses_messages_and_waiting_for_room_works() -> No
 async def test_waiting_channels_beyond_the_limit_are_refused() -> None:
     async with open_links() as (near, far):
         channels = [await near.open_channel(1, b"x") for _ in range(INCOMING_MAX + 1)]
-        with trio.fail_after(30), pytest.raises(Unreachable, match="too many"):
+        with trio.fail_after(30), pytest.raises(Unreachable, match="busy"):
             await channels[-1].receive()
         assert far.incoming.statistics().current_buffer_used == INCOMING_MAX
 

@@ -203,7 +203,7 @@ def test_windows_together_are_bounded_and_the_next_channel_is_refused() -> None:
     events = settle(a, b)
     ended = [e for e in events if isinstance(e, ChannelEnded)]
     assert [e.channel for e in ended if e.channel % 2] == last[1:]
-    assert "too many" in ended[-1].reason
+    assert ended[-1].reason == "busy"
 
 
 @pytest.mark.parametrize("bulk", [False, True])
