@@ -56,7 +56,7 @@ def names_read(function: ast.AST) -> tuple[set[str], set[str]]:
             case ast.Call(reader, [ast.Constant(str(name)), *_]) if reader in readers:
                 asked.add(name)
                 readers.remove(reader)
-            case ast.Call(ast.Name("words_of"), [_, ast.Constant(str(name))]):
+            case ast.Call(ast.Name("words_of" | "_variables"), [_, ast.Constant(str(name))]):
                 asked.add(name)
     if readers:
         return asked, texts
