@@ -282,7 +282,7 @@ class TaskHandlers:
             _where(call),
             agent.agent if agent else "",
             takes_input=takes_input,
-            by_agent=call.agent is not None,
+            caller=call.agent,
             login=agent.login if agent else "",
             access=_access(call),
             argv=[os.fsencode(word) for word in words_of(call, "argv")],

@@ -18,10 +18,16 @@ ELSEWHERE_MAX = 8
 """The same for the files that were changed in other workspaces."""
 GROUP_PATH_BYTES_MAX = 256
 """Bytes of one path; a folder above stands for a longer one."""
-BUILD_PATH_BYTES_MAX = 96
-"""Bytes of the path of a build; the age of one with a longer path is not compared."""
+BUILDS_MAX = 256
+"""Builds of one work tree that are recorded; others stay in a workspace like any output."""
+BUILD_PATH_BYTES_MAX = 256
+"""Bytes of the path of such a build."""
+BUILD_PATHS_BYTES_MAX = 7_000
+"""Bytes of their paths together."""
 GROUP_PATHS_BYTES_MAX = 3_000
 """Bytes of the paths of each list together, so that a report fits into one message."""
+
+Serial = Annotated[int, Range(0, 1 << 47)]
 
 
 @dataclass(frozen=True, slots=True)
@@ -42,13 +48,15 @@ class Build:
     """A folder of build output, a program or a library.
 
     Attributes:
-        task: The last task that wrote it; empty if that is not known.
-        written_ms: The time of its last write, by the worker's clock.
+        task: Unused; stored tasks have it.
+        written_ms: The same.
+        serial: That of the last run that wrote it; 0 if it was dropped since.
     """
 
     path: Annotated[bytes, Size(1, BUILD_PATH_BYTES_MAX)]
     task: Annotated[bytes, Size(0, 16)]
     written_ms: Annotated[int, Range(0, 1 << 47)]
+    serial: Serial = added_later(0)
 
 
 @dataclass(frozen=True, slots=True)
@@ -60,7 +68,7 @@ class IgnoredFiles:
         changed: Sent files that an earlier task has changed or deleted, and that stayed so.
         elsewhere: Sent files that tasks have changed or deleted in other workspaces, which this task does not see.
         packages: Hash of the list of packages at the end of a task with an automatic install; else empty.
-        builds: Once the task has ended, the build output that it left, that nearest to the top first.
+        builds: Once the task has ended, the builds that runs have made in its workspace.
         zone: Once a person's command has ended, the worker's time zone if the command had it.
         versions: The versions of the languages that it used.
         install_failed: Unused; stored tasks have it.
@@ -70,7 +78,7 @@ class IgnoredFiles:
     changed: Annotated[tuple[IgnoredGroup, ...], Count(GROUPS_MAX)] = ()
     elsewhere: Annotated[tuple[IgnoredGroup, ...], Count(ELSEWHERE_MAX)] = added_later(())
     packages: Annotated[bytes, Size(0, 16)] = added_later(b"")
-    builds: Annotated[tuple[Build, ...], Count(GROUPS_MAX)] = added_later(())
+    builds: Annotated[tuple[Build, ...], Count(BUILDS_MAX)] = added_later(())
     zone: Zone = added_later("")
     versions: Versions = added_later(())
     install_failed: bool = added_later(False)

@@ -66,8 +66,7 @@ async def limited_task(context: TaskContext, task: Task, agent: CallingAgent | N
         )
     if (workspace := task.spec.workspace) is not None:
         # Also at a retry: a person must never run what an agent left in a workspace.
-        session = digest(caller_id(context, agent), ascii(agent.session).encode(), size=16) if agent else b""
-        workspace = dataclasses.replace(workspace, caller=session)
+        workspace = dataclasses.replace(workspace, caller=workspace_caller(context, agent))
         task = dataclasses.replace(task, spec=dataclasses.replace(task.spec, workspace=workspace))
     if agent is None:
         yield dataclasses.replace(task, agent_depth=0, agent_caller=b"")
@@ -121,6 +120,11 @@ async def lacks_internet(context: TaskContext, agent: CallingAgent, folder: str)
     """Check whether the work that an agent starts must be offline, by its session or by the task in which it runs."""
     parent = running_task(context, agent.task)
     return await trio.to_thread.run_sync(is_offline, context, agent, folder) or bool(parent and starts_offline(parent))
+
+
+def workspace_caller(context: TaskContext, agent: CallingAgent | None) -> bytes:
+    """Return the hash that gives an agent's session workspaces of its own; empty for a person."""
+    return digest(caller_id(context, agent), ascii(agent.session).encode(), size=16) if agent else b""
 
 
 def caller_id(context: TaskContext, agent: CallingAgent) -> TaskId:

@@ -34,14 +34,19 @@ from node.base.messages.tasks import (
     login_in,
     program_words,
 )
+from node.base.messages.workspace import WorkspaceSpec
+from node.base.operations.caller import CallingAgent
 from node.base.peers.asking import open_channel
 from node.base.peers.channels import receive_message
 from node.base.peers.on_demand import DIALLED_MAX, LINK_S
 from node.base.peers.purposes import PURPOSE_CAPACITY
 from node.base.peers.rights import receives_command
 from node.base.peers.versions import awaits_update, why_away
+from node.tasks.requester.agent_limits import workspace_caller
+from node.tasks.requester.last_builds import read_last_builds
 from node.tasks.requester.recipients import excluded_machines, may_receive, origin_of
 from node.tasks.requester.validate import checked_seconds
+from node.tasks.requester.workspace import workspace_name
 from node.tasks.state.context import TaskContext
 from node.tasks.state.task import REQUESTED, Key, Task
 
@@ -83,6 +88,7 @@ class Candidate:
         why_not: Reason why there is no capacity.
         is_silent: It is a worker that could not be reached, did not answer, or has no room at present.
         lacks_program: It has recently lacked the task's program.
+        has_last_build: It has made the caller's last build.
     """
 
     node: NodeId
@@ -91,6 +97,7 @@ class Candidate:
     why_not: str = ""
     is_silent: bool = False
     lacks_program: bool = False
+    has_last_build: bool = False
 
     @property
     def why_waits(self) -> str:
@@ -145,8 +152,8 @@ def choose(candidates: Sequence[Candidate], requirements: Sequence[Requirement])
     """Pick a machine.
 
     A machine that lacked the program, or on which the task would wait for a hold or a quota, is picked only if there is
-    no other. Those that run it without asking a person come first, then those with a free slot. Among equals, free
-    slots, processors, memory and quota count, and warm caches.
+    no other. Those that run it without asking a person come first, then those with a free slot, then the one with the
+    last build. Among equals, free slots, processors, memory and quota count, and warm caches.
 
     Args:
         candidates: The user's other machines.
@@ -234,7 +241,7 @@ def _listed(texts: list[str]) -> list[str]:
     return [*texts[:LISTED_MAX], f"and {more} more"] if more > 0 else texts
 
 
-def _rank(candidate: Candidate, usual: tuple[float, float]) -> tuple[bool, bool, bool, bool, float, str]:
+def _rank(candidate: Candidate, usual: tuple[float, float]) -> tuple[bool, bool, bool, bool, bool, float, str]:
     capacity = candidate.capacity
     assert capacity is not None, "only machines that answered are ranked"
     load = capacity.busy + capacity.waiting
@@ -245,7 +252,7 @@ def _rank(candidate: Candidate, usual: tuple[float, float]) -> tuple[bool, bool,
     shares = 3 * (1 - load / capacity.slots) + 3 * idle / (idle + 4) + 2 * free_mb / (free_mb + 4_000) + 3 * quota_left
     score = shares + 0.5 * capacity.has_mirror + 0.75 * capacity.has_setup
     would_wait = bool(capacity.braked), capacity.verdict != "allow", load >= capacity.slots
-    return candidate.lacks_program, *would_wait, -score, candidate.name
+    return candidate.lacks_program, *would_wait, not candidate.has_last_build, -score, candidate.name
 
 
 def _usual(candidates: Sequence[Candidate]) -> tuple[float, float]:
@@ -290,6 +297,7 @@ def _state(candidate: Candidate) -> str:
         return f"the task would wait: {capacity.braked}"
     facts = (
         "lacked the program" if candidate.lacks_program else "",
+        "has your last build" if candidate.has_last_build else "",
         f"{min(capacity.busy, capacity.slots)} of {capacity.slots} slots taken",
         f"{capacity.waiting} waiting" if capacity.waiting else "",
         "asks a person first" if capacity.verdict == "ask" else "",
@@ -351,7 +359,7 @@ class Placement:
         agent: str = "",
         *,
         takes_input: bool = False,
-        by_agent: bool = False,
+        caller: CallingAgent | None = None,
         login: str = "",
         access: Access = DEFAULT_ACCESS,
         asks_all: bool = False,
@@ -367,7 +375,7 @@ class Placement:
             where: Properties that the machine must have, as `--where` takes them.
             agent: Name of the agent; empty for a command.
             takes_input: The command's standard input is sent while it runs.
-            by_agent: An agent submits the task.
+            caller: The agent that submits the task; None for a person.
             login: Name of a login that the machine must have, or empty.
             access: The access that it must give.
             asks_all: Go on asking when one machine can start the task.
@@ -386,6 +394,7 @@ class Placement:
         kind = KIND_AGENT if agent else KIND_INPUT if takes_input else KIND_RUN
         repository = await find_repository(context.own_git, cwd) if cwd is not None else None
         known = (repository.repository_id, repository.project) if repository else (None, "")
+        by_agent = caller is not None
         request = AskCapacity(kind, known[0], wanted_s, known[1], agent, by_agent, login=login, access=access)
         request = replace(request, has_chosen_timeout=timeout_s is not None)
         mine = [member for member in context.directory.members() if member.is_in_fleet]
@@ -395,6 +404,11 @@ class Placement:
         mine = [member for member in mine if member not in skipped]
         found = await self._ask_in_rounds(mine, request, requirements, argv, asks_all=asks_all)
         found += [Candidate(member.node, member.unique_name, None, "not trusted") for member in skipped]
+        if repository is not None and not agent:
+            name = workspace_name(context, bytes(repository.top))
+            workspace = WorkspaceSpec(name, caller=workspace_caller(context, caller))
+            builder = read_last_builds(context, workspace).last_worker()
+            found = [replace(candidate, has_last_build=candidate.node == builder) for candidate in found]
         if asks_all:
             asked, why = {one.node for one in found}, "too many machines to ask; name it in a list"
             found += [

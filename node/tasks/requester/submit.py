@@ -56,6 +56,7 @@ from node.tasks.requester.clone_question import CloneQuestions
 from node.tasks.requester.extra_files import beyond_tree, checked_names, git_for, open_plain_folder
 from node.tasks.requester.file_consent import consent_for
 from node.tasks.requester.folder_notes import first_sent
+from node.tasks.requester.last_builds import with_cutoffs
 from node.tasks.requester.place import own_place, start_rule, zoned_place
 from node.tasks.requester.recipients import check_recipient
 from node.tasks.requester.request import Draft, RunRequest, SubmittedTask, folder_in
@@ -222,6 +223,7 @@ class TaskSubmitter:
             task = await self._prepare(draft, snapshot)
             if snapshot is not None:
                 task = await with_not_sent(self._context, draft, task, snapshot)
+                task = await with_cutoffs(self._context, draft, task, snapshot)
             draft.task = await with_any_machine(self._context, draft, task)
 
     async def sources_of(self, requests: Sequence[RunRequest]) -> tuple[Repository | None, list[str]]:

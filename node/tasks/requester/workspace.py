@@ -11,6 +11,11 @@ from node.tasks.state.context import TaskContext
 from node.tasks.state.task import Task
 
 
+def workspace_name(context: TaskContext, origin: bytes, conversation: bytes = b"") -> bytes:
+    """Name the workspace of a work tree, or of a conversation that began in it."""
+    return digest(origin, conversation, size=16, key=context.signing_key.seed, person=b"hivemesh-ws")
+
+
 def with_workspace(
     context: TaskContext, task: Task, option: str, *, is_agreed: bool, is_apart: bool = False
 ) -> tuple[Task, tuple[str, ...]]:
@@ -38,6 +43,6 @@ def with_workspace(
     conversation = task.key.task if spec.agent else b""
     if is_apart:
         conversation += b"apart"
-    name = digest(task.origin, conversation, size=16, key=context.signing_key.seed, person=b"hivemesh-ws")
+    name = workspace_name(context, task.origin, conversation)
     workspace = WorkspaceSpec(spec.workspace.name if spec.workspace else name, option == "fresh")
     return replace(task, spec=replace(spec, workspace=workspace)), ()

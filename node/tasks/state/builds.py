@@ -1,24 +1,34 @@
-"""Tells the age of build output, which is neither sent nor compared: no file is read, and no link is followed."""
+"""Recognises builds and tells their age: no file is read, and no link is followed."""
 
 from __future__ import annotations
 
 import os
+import re
 import stat
 from collections import deque
-from collections.abc import Callable, Collection, Container, Iterator
+from collections.abc import Container, Iterable, Mapping
 from contextlib import suppress
-from dataclasses import dataclass, field
 from itertools import islice
 from pathlib import Path
 
 from node.base.system.files import inner_place, opened_folder
-from node.tasks.state.task import Key, Task
+from node.undo.build_output import TOOL_FOLDERS, is_tool_folder
 
-ENTRIES_MAX = 500
-"""Files and folders in build output whose times one run looks up on a machine, those nearest to the top first."""
-REMEMBERED_MAX = 1_000
-_FOLDERS = ("build", "_build", ".build", "dist", "out", "target", "obj", "zig-out", "_site", "dist-newstyle", ".next")
-_LINKED = (".a", ".so", ".dylib", ".dll", ".exe", ".out")
+ENTRIES_MAX = 5_000
+"""Files and folders in one build whose times a run looks up on a machine, those nearest to the top first."""
+ALL_ENTRIES_MAX = 20_000
+"""The same for all builds together; each further build gets FEW_ENTRIES_MAX."""
+FEW_ENTRIES_MAX = 300
+"""The same for a folder that its tool has marked, where the programs lie near the top."""
+_FOLDERS = ("build", "_build", ".build", "dist", "target", "obj", "zig-out", "_site", "dist-newstyle", ".next")
+_OF_PACKAGE = ("out", "lib", "es", "esm", "cjs")
+"""Folders that are builds only beside a ``package.json``."""
+_LIBRARIES = (".a", ".so", ".dylib", ".dll", ".exe")
+_INTERMEDIATE = (".d", ".la", ".obj", ".gcno")
+_DATA = re.compile(
+    r"\.(pt|pth|ckpt|safetensors|gguf|h5|keras|np[yz]|pkl|joblib|rdb|(db|sqlite3?|duckdb)([-.](wal|shm|journal))?)$"
+    r"|(^|/)(ckpt|checkpoint-\d+)/"
+)
 _OF_TESTS = ("Testing", "meson-logs", "test-results", "coverage", "tmp", "node_modules", "vendor")
 _ENDS_OF_TESTS = (".log", ".pid", ".trs", ".xml", ".gcda", ".pyc", "reports", "cache", "__pycache__")
 BUILD_MARKS = ("CMakeCache.txt", "meson-private")
@@ -40,51 +50,94 @@ def is_bare_folder(top: Path) -> bool:
     return True
 
 
+def is_data(path: str) -> bool:
+    """Check for a checkpoint or a database, which is no part of a build wherever it lies."""
+    return _DATA.search(path) is not None
+
+
+def is_marked(folder: str) -> bool:
+    """Check for a build folder that a tool such as CMake, Meson or Cargo has marked as its own."""
+    is_by_marker = is_tool_folder(folder) and os.path.basename(folder) not in TOOL_FOLDERS
+    return is_by_marker or is_configured_build(Path(folder))
+
+
 def _is_by_product(name: str) -> bool:
     """Check for what tests and other tools write beside a build, which would make an old one look new."""
-    return name in _OF_TESTS or name.endswith(_ENDS_OF_TESTS) or (name.startswith(".") and name not in _FOLDERS)
+    is_hidden = name.startswith(".") and name not in _FOLDERS
+    return is_hidden or name in _OF_TESTS or name.endswith(_ENDS_OF_TESTS) or is_data(name)
 
 
-def _is_in_build(path: str) -> bool:
-    return any(name in _FOLDERS or name.startswith("cmake-build-") for name in path.split("/"))
-
-
-def build_of(path: str, ignored: Container[str]) -> str:
-    """Return the ignored build folder around a path, or the path if it is named like a program; else nothing."""
-    names = path.split("/")
-    if any(map(_is_by_product, names)):
-        return ""
-    is_ignored = False
-    for depth in range(1, len(names) + 1):
-        start = "/".join(names[:depth])
-        is_ignored = is_ignored or start in ignored
-        if is_ignored and _is_in_build(start):
+def _build_folder(path: str, tracked: Container[str]) -> str:
+    """Return the outermost path at or above an ignored one that lies in a build folder and has no tracked files."""
+    start, is_inside = "", False
+    for name in path.split("/"):
+        is_of_package = name in _OF_PACKAGE and os.path.join(start, "package.json") in tracked
+        start = os.path.join(start, name)
+        # With tracked files, such a folder holds the package's sources.
+        is_inside |= name in _FOLDERS or name.startswith("cmake-build-") or (is_of_package and start not in tracked)
+        if is_inside and start not in tracked:
             return start
-    return path if is_ignored and ("." not in names[-1] or path.endswith(_LINKED)) else ""
+    return ""
 
 
-def last_writes(
-    top: Path, paths: Collection[str], counts: Callable[[int], bool] = bool, skipped: Container[str] = ()
-) -> dict[str, int]:
-    """Return the latest time that counts, in ns, for those of some paths that are builds; call it in a thread."""
+def is_in_build(path: str, tracked: Container[str]) -> bool:
+    """Check whether an ignored path is a build folder or lies in one; ``tracked`` has the tracked files and folders."""
+    return bool(_build_folder(path, tracked))
+
+
+def _is_program(path: str, mode: int) -> bool:
+    return stat.S_ISREG(mode) and (path.endswith(_LIBRARIES) or bool(mode & stat.S_IXUSR))
+
+
+def _is_named_like_program(path: str) -> bool:
+    return "." not in os.path.basename(path) or path.endswith((*_LIBRARIES, ".out"))
+
+
+def build_of(path: str, tracked: Container[str]) -> str:
+    """Return the build folder around an ignored path, or the path if it is named like a program; else nothing."""
+    folder = _build_folder(path, tracked)
+    # The name of a package, such as "cache", says nothing of its build.
+    start = len(os.path.dirname(folder)) if folder else 0
+    if is_data(path) or any(map(_is_by_product, path[start:].split("/"))):
+        return ""
+    return folder or (path if _is_named_like_program(path) else "")
+
+
+def find_built_files(found: Mapping[str, os.stat_result], tracked: Container[str]) -> set[str]:
+    """Return those of some ignored files that are surely parts of builds."""
+    built = set()
+    for path, state in found.items():
+        is_program = _is_named_like_program(path) and _is_program(path, state.st_mode)
+        if not is_data(path) and (is_program or path.endswith(_INTERMEDIATE) or is_in_build(path, tracked)):
+            built.add(path)
+    return built
+
+
+def last_writes(top: Path, paths: Iterable[str], skipped: Container[str] = ()) -> dict[str, int]:
+    """Return the last change time, in ns, for those results of :func:`build_of` that are builds. It blocks.
+
+    Unlike the time of modification, it also shows a build that a tool has restored from its cache.
+    """
     times = {}
-    folders = []
+    left = ALL_ENTRIES_MAX
     with suppress(OSError), opened_folder(top) as start:
         for path in paths:
             with suppress(OSError, ValueError), inner_place(start, os.fsencode(path)) as (at, name):
                 state = os.lstat(name, dir_fd=at)
-                is_built = state.st_mode & stat.S_IXUSR or path.endswith(_LINKED) or _is_in_build(path)
-                if stat.S_ISDIR(state.st_mode) and _is_in_build(path):
-                    folders.append(path)
-                elif stat.S_ISREG(state.st_mode) and is_built and counts(state.st_mtime_ns):
-                    times[path] = state.st_mtime_ns
-    for path in folders:
-        if counted := list(filter(counts, _times_in(f"{top}/", path, ENTRIES_MAX // len(folders), skipped))):
-            times[path] = max(counted)
+                manifest = os.path.join(os.path.dirname(path), "package.json")
+                is_inside = is_in_build(path, [manifest] if os.path.lexists(top / manifest) else [])
+                if stat.S_ISDIR(state.st_mode) and is_inside:
+                    count = FEW_ENTRIES_MAX if left <= 0 or is_marked(f"{top}/{path}") else ENTRIES_MAX
+                    if found := _times_in(f"{top}/", path, count, skipped):
+                        times[path] = max(found)
+                    left -= len(found)
+                elif _is_program(path, state.st_mode) or (stat.S_ISREG(state.st_mode) and is_inside):
+                    times[path] = state.st_ctime_ns
     return times
 
 
-def _times_in(prefix: str, path: str, left: int, skipped: Container[str]) -> Iterator[int]:
+def _times_in(prefix: str, path: str, left: int, skipped: Container[str]) -> list[int]:
+    times = []
     waiting = deque([prefix + path])
     while waiting:
         folder = waiting.popleft()
@@ -100,29 +153,7 @@ def _times_in(prefix: str, path: str, left: int, skipped: Container[str]) -> Ite
                     if entry.is_dir(follow_symlinks=False):
                         waiting.append(entry.path)
                     else:
-                        yield entry.stat(follow_symlinks=False).st_mtime_ns
+                        times.append(entry.stat(follow_symlinks=False).st_ctime_ns)
             if not left:  # Its own time shows at least the files that were added or replaced.
-                yield os.lstat(folder).st_mtime_ns
-
-
-@dataclass(slots=True)
-class KnownBuilds:
-    """What a requester has learned about builds since its node started.
-
-    Attributes:
-        makers: The last task that wrote each build, by the work tree's name for workspaces and the path.
-    """
-
-    makers: dict[tuple[bytes, bytes], tuple[int, Key]] = field(default_factory=dict)
-
-    def note_report(self, task: Task) -> None:
-        """Remember the builds that a requested task wrote."""
-        if task.ignored is None or task.spec.workspace is None:
-            return
-        for build in task.ignored.builds:
-            if build.task == task.key.task:
-                place = (task.spec.workspace.name, build.path)
-                maker = (task.created_ms, task.key)
-                self.makers[place] = max(maker, self.makers.pop(place, maker), key=lambda pair: pair[0])
-        while len(self.makers) > REMEMBERED_MAX:
-            del self.makers[next(iter(self.makers))]
+                times.append(os.lstat(folder).st_mtime_ns)
+    return times

@@ -7,6 +7,7 @@ from typing import NamedTuple
 
 from mesh.base.db import Connection
 from mesh.base.names import NodeId
+from node.base.messages.workspace import WorkspaceSpec
 
 SCHEMA = """
     CREATE TABLE clone_answer (clone BLOB PRIMARY KEY, answer TEXT NOT NULL) STRICT;
@@ -17,6 +18,9 @@ SCHEMA = """
         node BLOB NOT NULL, source BLOB NOT NULL, project TEXT NOT NULL, PRIMARY KEY (node, source, project)
     ) STRICT, WITHOUT ROWID;
     """
+BUILDS_SCHEMA = "CREATE TABLE last_builds (workspace BLOB NOT NULL UNIQUE, record TEXT NOT NULL) STRICT;"
+BUILD_RECORDS_MAX = 500
+"""Work trees and agents' sessions whose last builds are recorded; the record that changed least recently goes."""
 
 
 class Deletion(NamedTuple):
@@ -61,6 +65,22 @@ def has_shown_note(connection: Connection, digest: bytes) -> bool:
 def add_shown_note(connection: Connection, digest: bytes) -> None:
     """Record that a note was shown."""
     connection.execute("INSERT OR IGNORE INTO shown_note VALUES (?)", (digest,))
+
+
+def get_last_builds(connection: Connection, workspace: WorkspaceSpec) -> str | None:
+    """Read the record of the last builds for a workspace, as JSON."""
+    query = "SELECT record FROM last_builds WHERE workspace = ?"
+    record: str | None = connection.execute(query, (workspace.name + workspace.caller,)).get
+    return record
+
+
+def put_last_builds(connection: Connection, workspace: WorkspaceSpec, record: str) -> None:
+    """Replace such a record, and delete those beyond the limit."""
+    connection.execute("INSERT OR REPLACE INTO last_builds VALUES (?, ?)", (workspace.name + workspace.caller, record))
+    connection.execute(
+        "DELETE FROM last_builds WHERE rowid IN (SELECT rowid FROM last_builds ORDER BY rowid DESC LIMIT -1 OFFSET ?)",
+        (BUILD_RECORDS_MAX,),
+    )
 
 
 def pending_deletions(connection: Connection) -> list[Deletion]:

@@ -36,7 +36,6 @@ from node.tasks.environment.user_shell import UserShell
 from node.tasks.launcher.bwrap import Sandbox, sandbox_label
 from node.tasks.launcher.probe import SandboxProbe
 from node.tasks.state.agent_notes import AgentNotes
-from node.tasks.state.builds import KnownBuilds
 from node.tasks.state.clusters import ClusterTable
 from node.tasks.state.env_values import EnvValues
 from node.tasks.state.events import RequesterEvent, WorkerEvent
@@ -216,7 +215,6 @@ class TaskContext:
     platforms: dict[NodeId, str] = field(default_factory=dict)
     source_times: dict[object, tuple[set[str], dict[str, str]]] = field(default_factory=dict)
     extra_commits: dict[object, tuple[StoredFiles, bytes]] = field(default_factory=dict)
-    builds: KnownBuilds = field(default_factory=KnownBuilds)
     without_room: set[Key] = field(default_factory=set)
     signals: TaskSignals = field(default_factory=TaskSignals)
     locks: TaskLocks = field(default_factory=TaskLocks)
@@ -439,9 +437,7 @@ class TaskContext:
 
         If cancelled: the event was applied completely or not at all.
         """
-        step = await self._advance(key, lambda task: apply_requester_event(task, event, self.now_ms()))
-        self.builds.note_report(step.task)
-        return step
+        return await self._advance(key, lambda task: apply_requester_event(task, event, self.now_ms()))
 
     async def advance_worked(self, key: Key, event: WorkerEvent) -> Transition:
         """Apply an event to a task that this machine runs; the new state is on disk when this returns.

@@ -6,6 +6,7 @@ import os
 import posixpath
 from collections import defaultdict
 from collections.abc import Container, Iterable, Iterator, Mapping
+from dataclasses import replace
 from typing import cast
 
 from mesh.base.clock import rfc3339
@@ -29,22 +30,46 @@ def folders_of(paths: Iterable[str]) -> set[str]:
     return {folder for one in direct for folder in parents(f"{one}/")}
 
 
-def group_files(sizes: Mapping[str, int], shared: Container[str]) -> list[LeftPath]:
-    """Group files by their outermost folder that is not ``shared`` with other things; the largest group is first."""
-    groups = defaultdict[str, list[int]](list)
+def group_files(sizes: Mapping[str, int], shared: Container[str], built: Container[str] = ()) -> list[LeftPath]:
+    """Group files by their outermost folder that is not ``shared`` with other things; the largest group is first.
+
+    A group with only ``built`` files is a build.
+    """
+    groups = defaultdict[str, list[str]](list)
     outermost = {"": ""}
     for folder in sorted(folders_of(sizes)):
         outermost[folder] = outermost[folder.rpartition("/")[0]] or ("" if folder in shared else f"{folder}/")
-    for path, size in sizes.items():
-        groups[outermost[path.rpartition("/")[0]] or path].append(size)
-    found = [LeftPath(os.fsencode(path), len(each), min(sum(each), COUNT_MAX)) for path, each in groups.items()]
+    for path in sizes:
+        groups[outermost[path.rpartition("/")[0]] or path].append(path)
+    found = []
+    for name, paths in groups.items():
+        size_bytes = min(sum(sizes[path] for path in paths), COUNT_MAX)
+        found.append(LeftPath(os.fsencode(name), len(paths), size_bytes))
     return sorted(found, key=lambda one: (-one.size_bytes, one.path))
 
 
 def bounded(groups: list[LeftPath]) -> LeftPaths:
-    """Take the first groups that fit into a report, and count the others."""
-    named = [one for one in groups if len(one.path) <= NAME_BYTES_MAX][:NAMED_MAX]
+    """Take the first groups that fit into a report, builds last, and count the others."""
+    ordered = groups
+    named = [one for one in ordered if len(one.path) <= NAME_BYTES_MAX][:NAMED_MAX]
     return LeftPaths(tuple(named), len(groups) - len(named))
+
+
+def without_builds(paths: LeftPaths) -> LeftPaths:
+    """Leave the builds out of a summary. They stand last, so after one of them all that is only counted is a build."""
+    others = paths.largest
+    return paths if len(others) == len(paths.largest) else LeftPaths(others)
+
+
+def left_without_builds(left: LeftOutput) -> LeftOutput:
+    """Leave the builds out of a task's output and copies, and with the last output the warnings about its space."""
+    copies = (replace(copy, paths=without_builds(copy.paths)) for copy in left.set_aside)
+    others = replace(
+        left, tree=without_builds(left.tree), set_aside=tuple(copy for copy in copies if copy.paths != LeftPaths())
+    )
+    if others.tree == LeftPaths() and not others.set_aside:
+        return replace(others, early_ms=0, drops_older=False)
+    return others
 
 
 def pattern_of(left: LeftPath, start: bytes) -> str:

@@ -25,10 +25,12 @@ from node.base.messages.hold import Hold, HoldEnd
 from node.base.messages.ignored import IgnoredFiles
 from node.base.messages.output import LeftOutput
 from node.base.messages.tasks import KIND_RUN, STATES, AnswerRecords, Hop, TaskSpec
+from node.tasks.state.clone_tables import BUILDS_SCHEMA, get_last_builds, put_last_builds
 from node.tasks.state.clone_tables import SCHEMA as CLONE_SCHEMA
 from node.tasks.state.history_schema import SCHEMA as HISTORY_SCHEMA
 from node.tasks.state.holds import SCHEMA as HOLD_SCHEMA
 from node.tasks.state.holds import STOP_SCHEMA, StoredHolds, hold_on, put_holds, read_holds
+from node.tasks.state.last_builds import LastBuilds
 from node.tasks.state.result import TaskResult
 from node.tasks.state.start_conditions import is_braked, passes_hold
 from node.tasks.state.task import (
@@ -128,6 +130,7 @@ SCHEMA: Schema = (
     ALTER TABLE task ADD COLUMN tells_end INTEGER NOT NULL DEFAULT 0;
     """,
     _move_records,
+    BUILDS_SCHEMA,
 )
 IS_WATCHED = """length(body) AND instr(origin, CAST('"is_watched":true' AS BLOB))"""
 """Condition for a row of ``job`` whose pull requests are watched."""
@@ -253,7 +256,19 @@ def put_task(connection: Connection, task: Task) -> list[str]:
         "?) ON CONFLICT DO NOTHING RETURNING state",
         [(*_key_columns(key), STATES[hop.state], hop.at_ms, place) for place, hop in enumerate(task.hops)],
     )
-    return [str(state) for (state,) in added]
+    entered = [str(state) for (state,) in added]
+    if task.final and task.state in entered and key.side == REQUESTED:
+        _put_reported_builds(connection, task)
+    return entered
+
+
+def _put_reported_builds(connection: Connection, task: Task) -> None:
+    """Record the builds of a run with its end, so that the next run knows of them, also after a crash."""
+    workspace = task.spec.workspace
+    if workspace and workspace.serial and task.ignored and task.ignored.builds:
+        record = LastBuilds.from_json(get_last_builds(connection, workspace))
+        record.note_report(task)
+        put_last_builds(connection, workspace, record.to_json())
 
 
 def put_tasks(connection: Connection, tasks: Iterable[Task]) -> list[tuple[Task, str]]:

@@ -11,7 +11,7 @@ import hashlib
 import json
 import os
 import stat
-from collections.abc import Mapping
+from collections.abc import Collection, Mapping
 from contextlib import suppress
 from pathlib import Path
 
@@ -24,7 +24,7 @@ from node.tasks.worker.workspace_parts import CHANGED, DROPPED
 from node.undo.build_output import is_tool_file
 
 _RECORD = "changed.json"
-_OF_TYPESCRIPT = (".js", ".mjs", ".cjs", ".jsx", ".map", ".d.ts", ".d.mts", ".d.cts", ".tsbuildinfo")
+OF_TYPESCRIPT = (".js", ".mjs", ".cjs", ".jsx", ".map", ".d.ts", ".d.mts", ".d.cts", ".tsbuildinfo")
 
 
 def read_changed(workspace: Path) -> dict[str, str]:
@@ -63,7 +63,12 @@ def drop_outdated(workspace: Path, sent: Mapping[str, str]) -> dict[str, str]:
     if not outdated:
         return record
     if any(path.endswith(".tsbuildinfo") for path in outdated):  # It describes the output that comes with it.
-        outdated.update(path for path in record if path.endswith(_OF_TYPESCRIPT))
+        outdated.update(path for path in record if path.endswith(OF_TYPESCRIPT))
+    return drop_changes(workspace, outdated, sent)
+
+
+def drop_changes(workspace: Path, outdated: Collection[str], sent: Mapping[str, str]) -> dict[str, str]:
+    """Do as :func:`drop_outdated` does, for some files."""
     if (workspace / CHANGED).is_dir():
         there = find_states(workspace / CHANGED, outdated)
         # Its user may have fetched it, and then it is no only copy.
@@ -73,7 +78,7 @@ def drop_outdated(workspace: Path, sent: Mapping[str, str]) -> dict[str, str]:
         if only_copies := there.keys() - replaceable:
             move_files(workspace / CHANGED, workspace / DROPPED / "files", only_copies)
         delete_empty_folders(workspace / CHANGED, folders_of(there))
-    record = {path: version for path, version in record.items() if path not in outdated}
+    record = {path: version for path, version in read_changed(workspace).items() if path not in outdated}
     _write_record(workspace, record)
     return record
 

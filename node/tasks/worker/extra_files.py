@@ -42,6 +42,7 @@ from node.base.messages.extra_files import (
 from node.base.messages.private_paths import unpack_masks
 from node.base.system.files import inner_place, opened_folder
 from node.base.system.remove import remove_parts
+from node.tasks.state.builds import find_built_files
 from node.tasks.state.context import TaskContext
 from node.tasks.state.left_output import folders_of
 from node.tasks.state.set_aside import keep_only_copies
@@ -58,7 +59,7 @@ from node.tasks.worker.listed_paths import (
     with_whole_folders,
 )
 from node.tasks.worker.siblings import EXTRA, gather_siblings, spread_siblings
-from node.tasks.worker.workspace_parts import OTHER_FILES, WORKSPACE
+from node.tasks.worker.workspace_parts import DROPPED, OTHER_FILES, WORKSPACE
 from node.undo.loss import Loss
 from node.undo.output_copies import mark_older, read_manifest
 from node.undo.store import Copy, read_copy
@@ -351,7 +352,15 @@ async def _clear_the_way(context: TaskContext, task: Task, entries: Entries) -> 
         stored_path(one) for one in await list_tree(context.isolated_git, folder / "repo", str(task.spec.tree), ["."])
     ]
     taken = {*sent, *_folders_of(sent)}.intersection(obstacles)
-    if left := [path for path in obstacles if path not in taken]:
+    left = [path for path in obstacles if path not in taken]
+    if left and (folder / WORKSPACE).is_dir():
+        inside = [shown_path(path) for path in left if is_below(path, INSIDE)]
+        found = await run_sync(find_states, folder / INSIDE, inside)
+        # Builds are saved with the workspace's other output, and need no note.
+        if built := find_built_files(found, set(map(shown_path, sent))):
+            await run_sync(move_files, folder / INSIDE, folder / WORKSPACE / DROPPED / "files", built)
+            left = [path for path in left if shown_path(path) not in built]
+    if left:
         sender = "your ignored files" if task.spec.extra_files and task.spec.extra_files.is_whole else "--with"
         _add_note(folder, await _remove(context, task, left, f"{sender} replaced output of an earlier run"))
     return [path for path in entries if not taken.isdisjoint({path, *_folders_of([path])})]

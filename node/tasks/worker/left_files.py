@@ -11,6 +11,7 @@ import errno
 import os
 import shutil
 import stat
+from collections.abc import Container
 from contextlib import suppress
 from dataclasses import replace
 from functools import partial
@@ -26,6 +27,7 @@ from node.base.storage.checksummed import digest
 from node.base.system.files import opened_folder, read_inner
 from node.tasks.launcher.executor_handle import has_started
 from node.tasks.state.artifact_patterns import from_top, matcher
+from node.tasks.state.builds import find_built_files
 from node.tasks.state.context import TaskContext
 from node.tasks.state.events import Exited, WorkerEvent
 from node.tasks.state.ignored_files import is_environment
@@ -249,12 +251,14 @@ def _set_aside(
     if not found:
         return None
     reason = "agent" if spec.agent else "outside"
-    return OutputCopy(id_, reason, "", b"", _summary(found, shared), until_ms=context.now_ms() + KEPT_MS)
+    may_be_built = place.name == IGNORED_FILES and not (spec.agent or spec.place.is_detached)
+    built = find_built_files(found, ()) if may_be_built else set()
+    return OutputCopy(id_, reason, "", b"", _summary(found, shared, built), until_ms=context.now_ms() + KEPT_MS)
 
 
-def _summary(found: Found, shared: set[str]) -> LeftPaths:
+def _summary(found: Found, shared: set[str], built: Container[str] = ()) -> LeftPaths:
     """Name a few files one by one, and many by their outermost folder that is not ``shared``."""
-    groups = group_files(sizes_since(found), shared if len(found) > NAMED_MAX else folders_of(found))
+    groups = group_files(sizes_since(found), shared if len(found) > NAMED_MAX else folders_of(found), built)
     # Build output last, or it would hide a small source file.
     return bounded(sorted(groups, key=lambda group: is_named_like_output(os.fsdecode(group.path))))
 

@@ -82,7 +82,7 @@ def test_each_task_gets_its_own_version_until_a_short_disk_takes_it_and_its_owne
     laptop, mini = fleet.nodes
     top, tasks, said = project(laptop, "trained"), [], []
     for text in "1223":
-        script = f"echo begun >&2; mkdir dist; seq {text} 400000 > dist/model; echo same > dist/words; kill -9 $$"
+        script = f"echo begun >&2; mkdir dist; seq {text} 400000 > dist/model.pt; echo same > dist/words; kill -9 $$"
         said.append(laptop.run("run", "mini", "--warm", "--", "sh", "-c", script, cwd=top, code=137).err)
         tasks.append(laptop.ask("task", "list")[0]["task"][:12])
     assert ["an earlier run's version stays" in text for text in said] == [False, True, False, True]
@@ -91,7 +91,7 @@ def test_each_task_gets_its_own_version_until_a_short_disk_takes_it_and_its_owne
     mini.run("self", "disk", "--free", "caches", "--yes", code=None)
     for task, text in zip(tasks, "1223", strict=True):
         laptop.run("apply", task, "--artifact", "dist", cwd=top)
-        assert (top / "dist/model").read_text()[0] == text
+        assert (top / "dist/model.pt").read_text()[0] == text
 
     with monkeypatch.context() as patch:
         patch.setattr("node.tasks.space.keeper.room_for", lambda *sizes: 0)
@@ -105,7 +105,7 @@ def test_each_task_gets_its_own_version_until_a_short_disk_takes_it_and_its_owne
     laptop.run("apply", tasks[0], "--artifact", "dist/words", cwd=top)
 
     mini.run("undo", laptop.ask("task", "show", tasks[3])["output_set_aside"][0]["id"])
-    resumed = laptop.run("run", "mini", "--warm", "--", "head", "-c1", "dist/model", cwd=top)
+    resumed = laptop.run("run", "mini", "--warm", "--", "head", "-c1", "dist/model.pt", cwd=top)
     assert (resumed.out, "starts without" in resumed.err) == ("3", False)
     laptop.run("self", "disk", "--deleted")
     assert "deleted" not in str(laptop.ask("status")["warnings"])

@@ -18,6 +18,7 @@ _CAUSES = {
     "artifact": "since --artifact starts without old files",
     "returned": "from the last run",
     "fresh": "because of --fresh",
+    "outdated": "since your last build is another one",
     "changed": "since it does not fit the sent files or their .gitignore",
     "replaced": "since a run changed it there, and now your copy has changed or is not sent",
     "detached": "since nobody has fetched it from a detached run",

@@ -3,7 +3,7 @@
 One rename makes a workspace ``NAME.REASON.RANDOM.out``. Its output then moves to the store, and only after that is the
 rest deleted; the disk budget's keeper finishes what a crash or an error has left. A file ``NAME.COPY.REASON.note``
 waits for the workspace's next task, which names the copy to its user. ``NAME-start.REASON.note`` waits for the start of
-that task, which lacks the files.
+that task, which lacks the files; builds are not named there.
 """
 
 from __future__ import annotations
@@ -24,12 +24,13 @@ from trio.to_thread import run_sync
 from mesh.base.codec import Malformed, decode_untrusted, encode
 from mesh.base.names import base32
 from mesh.base.printable import escaped_exactly
-from node.base.messages.output import NAMED_MAX, OutputCopy
+from node.base.messages.output import NAMED_MAX, LeftPaths, OutputCopy
 from node.base.operations.protocol import STARTS_WITHOUT
 from node.base.system.cache import set_aside
+from node.tasks.state.builds import find_built_files
 from node.tasks.state.context import TaskContext
 from node.tasks.state.lease import DAY_MS
-from node.tasks.state.left_output import bounded, folders_of, group_files, name_largest
+from node.tasks.state.left_output import bounded, folders_of, group_files, name_largest, parents, without_builds
 from node.tasks.state.task import Task
 from node.tasks.worker.listed_paths import move_files
 from node.tasks.worker.workspace.output import find_output, list_files, sizes_since
@@ -46,6 +47,7 @@ REASONS = {
     "artifact": "run --artifact",
     "returned": "run --artifact, again",
     "fresh": "run --fresh",
+    "outdated": "a later build",
     "changed": "the update of a workspace",
     "replaced": "a sent file that changed on both machines",
     "detached": "a later run in the workspace of a detached one",
@@ -114,7 +116,8 @@ async def save_discarded(context: TaskContext) -> None:
                     "save what you need from it, then delete it"
                 )
                 continue
-        if copy is not None and copy.reason == "evicted":  # No task may ever come to name it.
+        # No task may ever come to name it.
+        if copy is not None and copy.reason == "evicted" and without_builds(copy.paths) != LeftPaths():
             context.evicted.append((context.now_ms(), sentence_of(copy), copy.id))
         if copy is not None:
             _log.info("%s", sentence_of(copy))
@@ -161,14 +164,18 @@ def _save(context: TaskContext, folder: Path) -> OutputCopy | None:
     is_repeat = reason == "returned"
     task, start = (state.last_task, state.start) if state else ("", "")
     id_, older_id = adopt(store, str(files.parent), found, path=path, what=what, project=project, is_repeat=is_repeat)
-    paths = bounded(group_files(sizes, folders_of(sent)))
+    shared = folders_of(sent)
+    detached = set(state.detached if state else ())
+    built = {path for path in find_built_files(found, sent) if detached.isdisjoint((path, *parents(path)))}
+    paths = bounded(group_files(sizes, shared, built))
     copy = OutputCopy(
         id_, reason, task, os.fsencode(start), paths, older_id=older_id, until_ms=context.now_ms() + KEPT_MS
     )
     if reason != "ended":  # No task will get that workspace again.
         folder.with_name(f"{name}.{id_}.{reason}.note").write_bytes(encode(copy))
-    if reason not in ("ended", "returned", "detached"):
-        folder.with_name(f"{name}-start.{reason}.note").write_bytes(encode(copy))
+    others = replace(copy, paths=without_builds(paths))
+    if reason not in ("ended", "returned", "detached", "outdated") and others.paths != LeftPaths():
+        folder.with_name(f"{name}-start.{reason}.note").write_bytes(encode(others))
     return copy
 
 

@@ -3,8 +3,7 @@
 from __future__ import annotations
 
 import os
-import time
-from collections.abc import Collection, Mapping
+from collections.abc import Collection
 from contextlib import suppress
 from dataclasses import replace
 from pathlib import Path
@@ -12,17 +11,17 @@ from pathlib import Path
 from trio.to_thread import run_sync
 
 from mesh.base.codec import Malformed, decode_untrusted, encode
-from node.base.messages.ignored import BUILD_PATH_BYTES_MAX, ELSEWHERE_MAX, GROUPS_MAX, Build, IgnoredFiles
-from node.tasks.state.builds import build_of, last_writes
+from node.base.messages.ignored import ELSEWHERE_MAX, IgnoredFiles
+from node.tasks.state.builds import is_in_build
 from node.tasks.state.differences import IgnoredFile, summarize
 from node.tasks.state.ignored_files import Hashes, find_ignored, unread_file
 from node.tasks.worker.changed_files import read_changed
 from node.tasks.worker.extra_files import placed_in_tree
 from node.tasks.worker.listed_paths import find_states
+from node.tasks.worker.workspace.builds import without_built
 from node.tasks.worker.workspace.state import WorkspaceState
 from node.tasks.worker.workspace.tree import KeptTree
-from node.tasks.worker.workspace_parts import READY, WORKSPACE
-from node.undo.build_output import is_tool_file
+from node.tasks.worker.workspace_parts import WORKSPACE
 
 _LIST = f"{WORKSPACE}/ignored"
 _LIST_BYTES_MAX = 16 << 10
@@ -44,48 +43,29 @@ async def record_ignored(
         carried.difference_update(await tree.sent_paths())
     ignored = IgnoredFiles()
     if listed or carried:
-        ignored = await run_sync(_describe, tree, listed, state.installed, carried, hashes)
-    elsewhere = {path: IgnoredFile(path, b"", b"", is_plain=False) for path in missed}
+        ignored = await run_sync(_describe, tree, listed, state, carried, hashes)
+    elsewhere = {path: IgnoredFile(path, b"", b"", is_plain=False) for path in missed if not is_in_build(path, ())}
     ignored = replace(ignored, elsewhere=summarize(elsewhere, ELSEWHERE_MAX))
     (tree.folder / _LIST).write_bytes(encode(ignored))
 
 
 def _describe(
-    tree: KeptTree, listed: list[str], installed: Collection[str], carried: set[str], hashes: Hashes
+    tree: KeptTree, listed: list[str], state: WorkspaceState, carried: set[str], hashes: Hashes
 ) -> IgnoredFiles:
-    changed_paths = read_changed(tree.folder / WORKSPACE)
-    placed = {*placed_in_tree(tree.folder), *changed_paths}
-    own = find_ignored(tree.path, listed, hashes, {*placed, *installed, *carried}.__contains__)
+    all_changed = read_changed(tree.folder / WORKSPACE)
+    placed = {*placed_in_tree(tree.folder), *all_changed}
+    # A build is no difference, since the run has the last one or says that it has not.
+    changed_paths = without_built(all_changed, state)
+    builds = [path for path, serial in state.built.items() if serial]
+    own = find_ignored(tree.path, listed, hashes, {*placed, *state.installed, *carried, *builds}.__contains__)
     # The files of tasks.carry are this machine's secrets, so not even their hashes leave it.
-    own |= {path: unread_file(path, state) for path, state in find_states(tree.path, carried - placed).items()}
+    own |= {path: unread_file(path, found) for path, found in find_states(tree.path, carried - placed).items()}
     changed = {path: IgnoredFile(path, b"", b"", is_plain=False) for path in changed_paths}
     changed |= find_ignored(tree.path, changed_paths, hashes, lambda path: False)
     for path, file in changed.items():
         if not os.path.lexists(tree.path / path):
             changed[path] = replace(file, content=b"deleted")
     return IgnoredFiles(summarize(own), summarize(changed))
-
-
-def list_builds(
-    tree: KeptTree, makers: Mapping[str, str], task: bytes, ignored: set[str], written: Collection[str]
-) -> tuple[Build, ...]:
-    """List the builds in the tree of an ended task; call it in a thread.
-
-    ``written`` is the output that the task is known to have written, which lacks the folders of tools.
-    """
-    made = {build_of(path, ignored) for path in written}
-    named = {*made, *makers, *(build_of(path, ignored) for path in ignored if not is_tool_file(path))}
-    paths = [path for path in named if path not in tree.in_place and 0 < len(os.fsencode(path)) <= BUILD_PATH_BYTES_MAX]
-    paths.sort(key=lambda path: (path.count("/"), path))
-    times_ns = last_writes(tree.path, paths[: 4 * GROUPS_MAX], skipped=tree.in_place)
-    ready_ns = (tree.folder / READY).stat().st_mtime_ns  # An install may build too.
-    now_ns = time.time_ns()
-    builds = []
-    for path in filter(times_ns.__contains__, paths):
-        is_made = path in made or ready_ns < times_ns[path] <= now_ns
-        maker = task if is_made else bytes.fromhex(makers.get(path, ""))
-        builds.append(Build(os.fsencode(path), maker, max(0, min(times_ns[path], now_ns)) // 1_000_000))
-    return tuple(builds[:GROUPS_MAX])
 
 
 def read_ignored(folder: Path) -> IgnoredFiles | None:

@@ -14,10 +14,9 @@ import os
 import re
 import shutil
 import time
-from collections.abc import Mapping
+from collections.abc import Collection, Mapping
 from contextlib import suppress
 from dataclasses import asdict, dataclass, field, replace
-from itertools import filterfalse
 from pathlib import Path
 
 import trio
@@ -41,6 +40,7 @@ from node.tasks.environment.installers import INSTALLERS
 from node.tasks.environment.languages import usable_programs
 from node.tasks.launcher.executor_handle import ExitStatus, has_executor, has_started, read_exit
 from node.tasks.state.artifact_patterns import from_top, matcher
+from node.tasks.state.builds import build_of, find_built_files
 from node.tasks.state.context import TaskContext
 from node.tasks.state.left_output import bounded, folders_of, group_files
 from node.tasks.state.space_signals import caller_name
@@ -70,6 +70,14 @@ from node.tasks.worker.setup_cache import (
 from node.tasks.worker.setup_sources import listed_files
 from node.tasks.worker.uncollected import MARK, is_kept
 from node.tasks.worker.workspace import files
+from node.tasks.worker.workspace.builds import (
+    drop_outdated_builds,
+    find_made,
+    note_detached,
+    report_builds,
+    with_made,
+    without_built,
+)
 from node.tasks.worker.workspace.discard import (
     discard_dropped,
     discard_kept,
@@ -80,8 +88,8 @@ from node.tasks.worker.workspace.discard import (
     take_notes,
     take_start_notice,
 )
-from node.tasks.worker.workspace.ignored import list_builds, record_ignored
-from node.tasks.worker.workspace.output import find_output, list_files, lost_in_home, sizes_since
+from node.tasks.worker.workspace.ignored import record_ignored
+from node.tasks.worker.workspace.output import Found, find_output, list_files, lost_in_home, sizes_since
 from node.tasks.worker.workspace.stable_folder import SUFFIX, move_in
 from node.tasks.worker.workspace.state import WorkspaceState, load_state, read_state
 from node.tasks.worker.workspace.tree import KeptTree
@@ -112,10 +120,12 @@ def _save_state(folder: Path, state: WorkspaceState) -> None:
 
 @dataclass(slots=True)
 class _Written:
-    """The output that an ended task wrote, the time of the last that is no log, and the builds of its workspace."""
+    """The output that an ended task wrote, the time of the last that is no log, and the builds that it made."""
 
     paths: set[str] = field(default_factory=set)
     last_ns: int = 0
+    changed: Collection[str] = ()
+    made: Collection[str] = ()
     builds: tuple[Build, ...] = ()
     with_secrets: list[str] = field(default_factory=list)
 
@@ -253,15 +263,16 @@ class Workspaces:
             if has_started(tree.folder):
                 tree = await _with_in_place(tree)
                 left = await self._find_written(task, tree, state)
-                if (tree.folder / WORKSPACE / CHANGED).exists():
-                    changed = await run_sync(_changed_by, task, tree)
-                    left += group_files(changed, folders_of(changed) if len(changed) <= NAMED_MAX else ())
                 if secrets:
                     await self._find_secrets(task, tree, secrets)
                 kept = {*_home_caches(tree), *_AGENTS_OWN}
                 lost = await run_sync(lost_in_home, tree.folder / "home", kept, tree.started_ns())
         except _FAULTS as fault:
             _log.warning("the output of task %s cannot be listed: %s", task.text_id, fault)
+        written = self._written.setdefault(task.key, _Written())
+        if written.made and _has_ended_cleanly(exit_):
+            await run_sync(_note_builds, task, tree, state, written)
+        written.builds = report_builds(state.built)
         if not _has_ended_cleanly(exit_):
             self._discard(tree.folder, "killed")
             await save_discarded(self._context)
@@ -288,27 +299,31 @@ class Workspaces:
         """List the ignored output that a task's command wrote, and that its result lacks."""
         with opened_folder(tree.folder) as at:
             ignored = ignored_in(read_inner(at, f"repo/{STATUS}".encode(), STATUS_BYTES_MAX) or b"")
-        if ignored is not None and ignored.issubset(state.installed):
+        changed = await run_sync(_changed_by, tree) if (tree.folder / WORKSPACE / CHANGED).exists() else {}
+        is_installed = ignored is not None and ignored.issubset(state.installed)
+        if is_installed and not changed and not any(build_of(path, ()) for path in ignored or ()):
             return []
         made = read_made(tree.folder)
-        sent = {*await tree.sent_paths(), *state.carried, *state.installed, *tree.in_place}
-        sent.update(made[0] if made else ())
-        output = await run_sync(find_output, tree.path, sent, ignored)
+        tracked = set(await tree.sent_paths())
+        sent = {*tracked, *state.carried, *state.installed, *tree.in_place, *(made[0] if made else ())}
+        output = await run_sync(find_output, tree.path, sent, ignored) if not is_installed else {}
         sizes = sizes_since(output, tree.started_ns())
         written = await tree.ignored_by_task(sizes) if sizes else set()
-        record = self._written[task.key] = _Written(written)
+        record = self._written[task.key] = _Written(written, changed=changed)
         if ignored is None:
             ignored = {path.removesuffix("/") for path in await tree.unsent_paths() or ()}
-        record.builds = await run_sync(list_builds, tree, state.makers, task.key.task, ignored, written)
+        tracked |= await run_sync(folders_of, tracked)
+        built = await run_sync(find_built_files, {path: output[path] for path in written} | changed, tracked)
+        record.made = made_ns = await run_sync(find_made, tree, tracked, ignored, built)
         times_ns = [output[path].st_ctime_ns for path in written if not path.endswith((".log", ".pid"))]
-        times_ns += [build.written_ms * 1_000_000 for build in record.builds if build.task == task.key.task]
-        record.last_ns = max(times_ns, default=0)
-        if not written:
-            return []
+        record.last_ns = max([*times_ns, *made_ns.values()], default=0)
+        if task.spec.place.is_detached:  # It was started for its output.
+            built = set()
         is_returned = matcher(() if is_kept(tree.folder) else _artifacts(task, tree))
-        return await run_sync(
-            lambda: group_files({path: sizes[path] for path in written if not is_returned(path)}, folders_of(sent))
-        )
+        left = {path: sizes[path] for path in written if not is_returned(path)}
+        groups = await run_sync(lambda: group_files(left, folders_of(sent), built)) if left else []
+        left = {path: changed[path].st_size for path in _unreturned(task, tree, changed)}
+        return groups + group_files(left, folders_of(left) if len(left) <= NAMED_MAX else (), built)
 
     def _discard(self, folder: Path, reason: str) -> None:
         """Discard the workspace that is still in a task's folder, unless it stays there with uncollected work."""
@@ -347,8 +362,6 @@ class Workspaces:
             if state and is_clean and not is_kept(tree.folder):
                 written = self._written.get(task.key, _Written())
                 state.wrote_ns = written.last_ns or state.wrote_ns
-                if written.builds:
-                    state.makers = {os.fsdecode(build.path): build.task.hex() for build in written.builds}
                 if task.spec.place.is_detached and has_started(tree.folder):
                     await run_sync(_note_unfetched, task, tree, written.paths)
                 is_set_up = exit_.outcome == "unstarted" if exit_ else self._unused.get(task.key, False)
@@ -399,8 +412,8 @@ class Workspaces:
     async def _reserve(self, task: Task, lasting: Mapping[str, str]) -> tuple[str, list[str], str]:
         """Give a task's folder the name of a free workspace; waits while one is put back.
 
-        It is the one that has had changes to the ``lasting`` files for longest, or else the one that last wrote
-        output, or else the one that was taken last.
+        It is the one that has had changes to the ``lasting`` files, builds aside, for longest, or else the one that
+        last wrote output, or else the one that was taken last.
 
         Returns:
             The name, the names of the other workspaces that stay, and why the task does not get the one that was taken
@@ -425,7 +438,7 @@ class Workspaces:
         changed_ns = {
             one: state.changed_ns
             for one, state in states.items()
-            if state and one in free and changed_from(self._place(one), lasting)
+            if state and one in free and without_built(changed_from(self._place(one), lasting), state)
         }
         if changed_ns:  # Times from before a reboot do not count.
             name = min(changed_ns, key=lambda one: (order[one] == 0, changed_ns[one]))
@@ -477,10 +490,12 @@ class Workspaces:
             state.note += note
         elif state.has_in_place:  # Nothing tells which files this task may not see.
             raise UnusableWorkspace("the kept one was incomplete")
-        if await tree.update(state.altered, state.ended_ns, state.installed):
-            state.note += "files were deleted since the last run; if old output of theirs is in the way, add --fresh. "
+        await tree.update(state.altered, state.ended_ns, state.installed)
         await tree.set_modes(dict.fromkeys(state.private, 0) | unpack_masks(task.spec.private_paths))
         discard_dropped(self._context, folder, "changed")
+        if task.spec.workspace and task.spec.workspace.cutoffs:
+            await run_sync(drop_outdated_builds, tree, state, task.spec.workspace)
+            discard_dropped(self._context, folder, "outdated")
         # A build that fails must not return the last one's files. With --as-me, the collect step goes by their times.
         if task.spec.artifacts and not task.spec.access.as_me:
             patterns = _artifacts(task, tree)
@@ -588,18 +603,32 @@ def _home_caches(tree: KeptTree) -> set[str]:
     return {*caches, *_CACHES}
 
 
-def _changed_by(task: Task, tree: KeptTree) -> dict[str, int]:
-    """List the sent files that a task's command changed, that stay in its workspace, and that its result lacks."""
-    is_returned, started_ns = matcher(_artifacts(task, tree)), tree.started_ns()
-    changed = list_files(tree.folder / WORKSPACE / CHANGED, lambda path, name: is_tool_file(path))
+def _changed_by(tree: KeptTree) -> Found:
+    """List the sent files that a task's command changed, and that stay in its workspace."""
+    started_ns = tree.started_ns()
+    changed = list_files(tree.folder / WORKSPACE / CHANGED, lambda path, name: False)
     # They were moved since, so only the time of their last write tells.
-    sizes = {path: state.st_size for path, state in changed.items() if state.st_mtime_ns > started_ns}
-    return {path: size for path, size in sizes.items() if not is_returned(path)}
+    return {path: state for path, state in changed.items() if state.st_mtime_ns > started_ns}
+
+
+def _unreturned(task: Task, tree: KeptTree, paths: Collection[str]) -> list[str]:
+    """Return the output among some files that a task's result lacks."""
+    is_returned = matcher(_artifacts(task, tree))
+    return [path for path in paths if not is_returned(path) and not is_tool_file(path)]
 
 
 def _note_unfetched(task: Task, tree: KeptTree, written: set[str]) -> None:
-    is_returned = matcher(_artifacts(task, tree))
-    note_unfetched(tree.folder / WORKSPACE, {*_changed_by(task, tree), *filterfalse(is_returned, written)})
+    note_unfetched(tree.folder / WORKSPACE, _unreturned(task, tree, {*_changed_by(tree), *written}))
+
+
+def _note_builds(task: Task, tree: KeptTree, state: WorkspaceState, written: _Written) -> None:
+    """Record the builds of an ended run in the state of its workspace."""
+    serial = task.spec.workspace.serial if task.spec.workspace else 0
+    if serial:
+        state.built = with_made(state.built, written.made, serial)
+        note_detached(state, written.made, {*written.paths, *written.changed}, is_detached=task.spec.place.is_detached)
+        with suppress(OSError):  # Then the next run drops them as outdated.
+            _save_state(tree.folder, state)
 
 
 def _artifacts(task: Task, tree: KeptTree) -> list[str]:

@@ -46,7 +46,8 @@ class WorkspaceState:
         is_agents: It is that of such a session, or of a delegated agent.
         private: The paths that were private for its last task.
         wrote_ns: The time at which a task last wrote output other than logs.
-        makers: For each of its builds, the id in hex of the last task that wrote it.
+        built: For each of its builds, the serial of the last run that wrote it; 0 if it was dropped since.
+        detached: The builds, and files in them, that a detached run wrote last.
         has_in_place: Its last task left ignored files in the tree. Version 0.8.0, which would show them to any task,
             cannot read a state with this field, and so gives the workspace up.
         owes_cache: Its first setup is to fill the shared cache, and has not finished; so no command has run in it.
@@ -75,7 +76,8 @@ class WorkspaceState:
     is_agents: bool = False
     private: list[str] = field(default_factory=list)
     wrote_ns: int = 0
-    makers: dict[str, str] = field(default_factory=dict)
+    built: dict[str, int] = field(default_factory=dict)
+    detached: list[str] = field(default_factory=list)
     stamps: dict[str, str] = field(default_factory=dict)
     key: str = ""
     has_in_place: bool = False
@@ -90,7 +92,9 @@ def load_state(folder: Path) -> WorkspaceState | None:
 def read_state(workspace: Path) -> WorkspaceState | None:
     """Read the state of a workspace; None if it is missing or damaged."""
     try:
-        return WorkspaceState(**json.loads(read_plain(workspace / "state", STATE_BYTES_MAX) or b"{}"))
+        fields = dict(json.loads(read_plain(workspace / "state", STATE_BYTES_MAX) or b"{}"))
+        fields.pop("makers", None)  # Earlier releases stored it.
+        return WorkspaceState(**fields)
     except (ValueError, TypeError):
         return None
 

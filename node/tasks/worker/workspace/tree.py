@@ -222,8 +222,8 @@ class KeptTree:
             return altered, others, []
         return altered, others, await self._delete_unignored(others, sent, output)
 
-    async def update(self, altered: Sequence[str], ended_ns: int, not_output: Iterable[str] = ()) -> list[str]:
-        """Bring a cleaned tree to the commit, and return the sent files that this deleted.
+    async def update(self, altered: Sequence[str], ended_ns: int, not_output: Iterable[str] = ()) -> None:
+        """Bring a cleaned tree to the commit.
 
         Args:
             altered: The missing files, from :meth:`clean`.
@@ -256,7 +256,6 @@ class KeptTree:
             await run_sync(self._outdate_outputs, deleted, sent, output)
             await self._delete_unignored(others, sent, output)
             (self.path / ".git").write_bytes(link)
-        return deleted
 
     def _outdate_outputs(self, deleted: list[str], sent: Collection[str], output: Collection[str]) -> None:
         if deleted:

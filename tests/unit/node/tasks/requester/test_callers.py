@@ -23,6 +23,7 @@ from node.tasks.requester.agent_limits import BUDGET_CENTS, DEPTH_MAX, OPEN_MAX,
 from node.tasks.requester.clone_answer import CloneAnswer
 from node.tasks.requester.clone_options import with_answer
 from node.tasks.requester.file_rule import Use
+from node.tasks.requester.last_builds import with_cutoffs
 from node.tasks.requester.request import RunRequest
 from node.tasks.requester.resume import FollowUp
 from node.tasks.requester.send_env import send_env
@@ -67,6 +68,13 @@ async def test_a_persons_workspace_is_shared_with_no_agent_no_other_commit_and_n
         task = replace(task, spec=replace(task.spec, workspace=workspace()))
         async with limited_task(desk.context, task, AGENT) as agents:
             assert agents.spec.workspace != task.spec.workspace
+
+
+async def test_a_stranger_hears_nothing_of_the_last_builds(tmp_path):
+    async with open_desk(tmp_path) as desk:
+        task = await desk.add(spec={"tree": "a" * 40, "workspace": WorkspaceSpec(bytes(16), is_fresh=True)})
+        task = replace(task, worker=desk.bens.node)
+        assert await with_cutoffs(desk.context, None, task, None) == task
 
 
 async def test_the_answer_of_a_clone_is_for_the_persons_own_work_tree_on_their_own_machines(tmp_path):

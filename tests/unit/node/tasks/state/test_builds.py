@@ -1,4 +1,4 @@
-"""The time at which a build was last written."""
+"""Recognition of builds, and the time at which one was last written."""
 
 from __future__ import annotations
 
@@ -7,7 +7,7 @@ from pathlib import Path
 
 import pytest
 
-from node.tasks.state.builds import last_writes
+from node.tasks.state.builds import build_of, last_writes
 from tests.support.fakes.trees import write
 
 
@@ -15,6 +15,26 @@ from tests.support.fakes.trees import write
 def test_nothing_behind_a_link_makes_a_build_look_new(tmp_path: Path, target: str):
     write(tmp_path, {"build/app": "", "outside/new": ""})
     (tmp_path / "build/link").symlink_to(tmp_path / target)
-    os.utime(tmp_path / "build/link", ns=(10**9, 10**9), follow_symlinks=False)
-    os.utime(tmp_path / "build/app", ns=(2 * 10**9, 2 * 10**9))
-    assert last_writes(tmp_path, ["build"]) == {"build": 2 * 10**9}
+    times_ns = [os.lstat(tmp_path / path).st_ctime_ns for path in ("build/app", "build/link")]
+    while (tmp_path / "outside/new").stat().st_ctime_ns <= max(times_ns):  # For one tick of the disk's clock.
+        (tmp_path / "outside/new").touch()
+    assert last_writes(tmp_path, ["build"]) == {"build": max(times_ns)}
+
+
+@pytest.mark.parametrize(
+    ("path", "build"),
+    [
+        ("dist/js/app.js", "dist"),
+        ("packages/cache/dist/index.js", "packages/cache/dist"),
+        ("web/out/index.html", "web/out"),
+        ("build/generated/a.c", "build/generated"),
+        ("bin/app", "bin/app"),
+        ("out/results.csv", ""),
+        ("web/lib/local.js", ""),
+        ("dist/model.pt", ""),
+        ("target/test.sqlite3-wal", ""),
+        ("target/surefire-reports/a.txt", ""),
+    ],
+)
+def test_only_what_is_surely_a_build_counts(path: str, build: str):
+    assert build_of(path, {"web", "web/package.json", "web/lib", "build", "packages", "packages/cache"}) == build
