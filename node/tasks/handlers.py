@@ -217,7 +217,9 @@ class TaskHandlers:
 
     async def tell_sent(self, call: Call, begun: SubmittedTask) -> None:
         """Send events about the untracked files of a new task, and its notes."""
-        if begun.untracked:
+        # Private files and many new ones are asked about, so on one's own machine the others need no line.
+        is_ordinary = call.flag("once") and not begun.task.spec.agent and self.tasks.context.is_mine(begun.task.worker)
+        if begun.untracked and not is_ordinary:
             new = self.named.report_new(begun.task.worker, begun.task.spec.repository, begun.untracked)
             await call.event(
                 {
@@ -262,7 +264,8 @@ class TaskHandlers:
         if is_counted:
             self.tasks.placement.chosen[id(call)] = choice.node
         others = f"; not {', '.join(choice.others)}" if choice.others else ""
-        await call.note(f"chose {choice.why}{others}")
+        if agent is not None or not call.flag("once"):
+            await call.note(f"chose {choice.why}{others}")
         member = self.replica.member(choice.node)
         assert member is not None, "only members are chosen"
         return member, ""

@@ -17,7 +17,7 @@ import tempfile
 import time
 from collections.abc import Awaitable, Callable, Collection, Iterable, Mapping
 from contextlib import suppress
-from dataclasses import dataclass, replace
+from dataclasses import dataclass, field, replace
 from functools import partial
 from itertools import accumulate
 from pathlib import Path
@@ -44,6 +44,7 @@ from node.base.git.state_commit import write_commit
 from node.base.git.tree_check import case_clashes
 from node.base.git.tree_refs import cut_tree_refs, storing_tree_refs
 from node.base.git.untracked import (
+    AS_CHOSEN,
     UNTRACKED_LIMIT,
     Choice,
     FindReceived,
@@ -100,8 +101,8 @@ class Snapshot:
         paths: Those of its files and folders that may be private.
         environments: The untracked virtual environments that were left out.
         ignored: The ignored files, and folders with a final slash; None if a commit was taken.
-        declined: The untracked files that were left out on request.
-        reverted: The tracked files of which the committed version goes on request.
+        dropped: The untracked files that were left out on request or by a choice, each with the reason.
+        reverted: The same for the tracked files of which the committed version goes.
         withheld: The further files that stay here, or of which the committed version goes.
         indexes_ns: The ctimes of its indexes; the present time for one by which git could miss a write to a file.
         unsure: The files whose content or time may differ from that in another snapshot with the same indexes.
@@ -121,8 +122,8 @@ class Snapshot:
     paths: Collection[bytes] = ()
     environments: tuple[bytes, ...] = ()
     ignored: list[str] | None = None
-    declined: tuple[str, ...] = ()
-    reverted: tuple[str, ...] = ()
+    dropped: Mapping[str, str] = field(default_factory=dict)
+    reverted: Mapping[str, str] = field(default_factory=dict)
     withheld: tuple[str, ...] = ()
     indexes_ns: tuple[int, ...] = ()
     unsure: Collection[bytes] = ()
@@ -196,17 +197,15 @@ async def take_snapshot(
                 await stage.prepare()
                 await stage.read_caller_index(caller_index)
                 environments = stage.leave_out(is_environment) if is_environment else ()
-                left_out: tuple[str, ...] = ()
-                reverted: tuple[str, ...] = ()
+                dropped: dict[str, str] = {}
+                reverted: dict[str, str] = {}
                 untracked: tuple[UntrackedFile, ...] = ()
                 choice = Choice()
                 if not commit:
-                    declined_paths = set(map(os.fsencode, declined))
-                    left_out = tuple(map(os.fsdecode, stage.decline(declined_paths))) if declined else ()
-                    reverted = tuple(map(os.fsdecode, await stage.revert(declined_paths)))
+                    await _withhold(stage, dict.fromkeys(declined, AS_CHOSEN), dropped, reverted)
                     if choose is not None:
-                        choice, of_choice = await _withhold(stage, choose)
-                        notes += of_choice
+                        choice = await choose(await _list_uncommitted(stage))
+                        await _withhold(stage, choice.withheld, dropped, reverted)
                     untracked = stage.list_untracked()
                 if not yes:
                     await check_new_untracked(untracked, find_received, answers)
@@ -234,8 +233,6 @@ async def take_snapshot(
             if not setup and (repository.top / SETUP_PATH).is_symlink() and stage.has(SETUP_PATH):
                 notes = [*notes, f"{SETUP_PATH} does not run: it is a link to a file that is not sent"]
             notes = [*notes, *of_files]
-            if environments:
-                notes.append(f"not sent, since a virtual environment works only here: {_some(environments)}")
             snapshot = Snapshot(
                 repository, taken, untracked, tuple(notes), setup, boundary, git_state, private=choice.private
             )
@@ -247,16 +244,13 @@ async def take_snapshot(
                 has_other_branches=not all(base.is_merged for base in bases),
             )
             if not with_layout or commit:
-                if left_out:
-                    notes.append(f"not sent, as you chose: {_some(list(map(os.fsencode, left_out)))}")
-                if reverted:
-                    notes.append(f"sent as committed, as you chose: {_some(map(os.fsencode, reverted))}")
+                notes += withheld_notes(dropped, reverted)
                 return replace(snapshot, paths=stage.list_sent(), notes=tuple(notes))
             snapshot = replace(
                 snapshot,
                 environments=environments,
                 ignored=await stage.list_ignored(),
-                declined=left_out,
+                dropped=dropped,
                 reverted=reverted,
             )
             empty_folders = await stage.list_empty_folders()
@@ -269,19 +263,30 @@ async def take_snapshot(
             raise write_fault("the snapshot of the work tree", error, hint="check the disk") from error
 
 
-async def _withhold(stage: _Stage, choose: Callable[[Uncommitted], Awaitable[Choice]]) -> tuple[Choice, list[str]]:
-    """Take out of a stage what a choice keeps here; returns that choice, and notes."""
+async def _list_uncommitted(stage: _Stage) -> Uncommitted:
     untracked = [file.path for file in stage.list_untracked()]
     unrecorded = list(map(os.fsdecode, await stage.list_unrecorded()))
-    choice = await choose(Uncommitted(untracked, unrecorded, stage.list_edited, stage.list_ignored))
+    return Uncommitted(untracked, unrecorded, stage.list_edited, stage.list_ignored)
+
+
+async def _withhold(
+    stage: _Stage, reasons: Mapping[str, str], dropped: dict[str, str], reverted: dict[str, str]
+) -> None:
+    """Take some paths out of a stage, and add their files to ``dropped`` or ``reverted``, each with its reason."""
+    for reason in dict.fromkeys(reasons.values()):
+        paths = {os.fsencode(path) for path, why in reasons.items() if why == reason}
+        dropped |= dict.fromkeys(map(os.fsdecode, stage.decline(paths)), reason)
+        reverted |= dict.fromkeys(map(os.fsdecode, await stage.revert(paths)), reason)
+
+
+def withheld_notes(dropped: Mapping[str, str], reverted: Mapping[str, str]) -> list[str]:
+    """Name the files that a snapshot lacks, and those of which it has the committed version."""
     notes = []
-    for reason in dict.fromkeys(choice.withheld.values()):
-        paths = {os.fsencode(path) for path, why in choice.withheld.items() if why == reason}
-        if dropped := stage.decline(paths):
-            notes.append(f"not sent, {reason}: {_some(dropped)}")
-        if reverted := await stage.revert(paths):
-            notes.append(f"sent as committed, {reason}: {_some(reverted)}")
-    return choice, notes
+    for fate, reasons in (("not sent", dropped), ("sent as committed", reverted)):
+        for reason in dict.fromkeys(reasons.values()):
+            paths = [os.fsencode(path) for path, why in reasons.items() if why == reason]
+            notes.append(f"{fate}, {reason}: {_some(paths)}")
+    return notes
 
 
 async def _choose_parent(

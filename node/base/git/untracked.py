@@ -14,6 +14,8 @@ from mesh.base.known_secrets import is_home_secret, is_secret_name
 from mesh.base.printable import escaped_exactly, size
 from node.base.operations.questions import NO_ANSWERS, YES, Answers, Question
 
+AS_CHOSEN = "as you chose"
+"""Reason for which a file stays here that its owner has declined."""
 UNTRACKED_FILES_MAX = 50
 """Number of untracked files that are sent without asking. With more a terminal asks; without a terminal the task is
 refused unless `--yes` is given.

@@ -82,10 +82,10 @@ async def extra_files_for(
     snapshot: Snapshot | None,
     folder: Path,
     of_folder: Mapping[str, os.stat_result],
-) -> tuple[ExtraFiles | None, dict[str, os.stat_result], list[str], tuple[str, ...]]:
+) -> tuple[ExtraFiles | None, dict[str, os.stat_result], list[str], Choice]:
     """Store the files that go beside the tree; returns as :func:`prepare_extra_files` does."""
     if not (request.with_paths or request.agreed_paths or of_folder):
-        return None, {}, [], ()
+        return None, {}, [], Choice()
     if snapshot is None or request.cwd is None:
         raise Usage("--with sends files, and --no-tree sends none", hint="leave out one of them")
     if request.cluster:
@@ -118,8 +118,8 @@ async def extra_files_for(
 async def with_not_sent(context: TaskContext, draft: Draft, task: Task, snapshot: Snapshot) -> Task:
     """Add to a task the files that it does not get and may miss, and to its draft their descriptions."""
     request, repository, extra = draft.request, snapshot.repository, task.spec.extra_files
-    reasons = dict.fromkeys(snapshot.declined, DECLINED)
-    reasons |= dict.fromkeys(snapshot.reverted, f"{DECLINED}; its committed version went")
+    reasons = dict(snapshot.dropped)
+    reasons |= {path: f"{why}; its committed version went" for path, why in snapshot.reverted.items()}
     ignored = snapshot.ignored
     if ignored is None and request.compares:
         ignored = await list_ignored(git_for(context, repository), context.own_git, repository.top)
@@ -137,6 +137,7 @@ async def with_not_sent(context: TaskContext, draft: Draft, task: Task, snapshot
         for root in await trio.to_thread.run_sync(without_tools_files, repository.top, snapshot.ignored):
             if not is_among(root, have):
                 reasons[root] = draft.builds.lacking.get(root) or _why_not(answer, root)
+    reasons |= draft.withheld
     is_output = artifact_test(draft.unsent or {}, request.artifacts, task.spec.folder)
     reasons = {path: why for path, why in reasons.items() if not is_output(path)}
     return dataclasses.replace(task, not_sent=not_sent_rows(reasons))

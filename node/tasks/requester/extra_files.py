@@ -25,7 +25,7 @@ from node.base.git.repository import Repository, find_repository
 from node.base.git.snapshot import PATHSPECS_MAX, Snapshot
 from node.base.git.tree_check import is_git_name
 from node.base.git.unpack import list_tree
-from node.base.git.untracked import Choice, check_new_untracked
+from node.base.git.untracked import AS_CHOSEN, Choice, check_new_untracked
 from node.base.messages.agent_config import ATTACHED_BYTES_MAX, ConfigFile
 from node.base.messages.extra_files import EXTRA_PATH_BYTES_MAX, EXTRA_PATHS_MAX, ExtraFiles, some_paths
 from node.base.operations.questions import Answers
@@ -148,8 +148,8 @@ async def prepare_extra_files(
     agreed: Collection[str],
     choose: Callable[[list[str], Collection[str]], Awaitable[Choice]],
     of_folder: Mapping[str, os.stat_result] | None = None,
-) -> tuple[ExtraFiles, dict[str, os.stat_result], list[str], tuple[str, ...]]:
-    """Store the files of ``--with``; returns their part of the offer, their states, notes, and the private ones.
+) -> tuple[ExtraFiles, dict[str, os.stat_result], list[str], Choice]:
+    """Store the files of ``--with``; returns their part of the offer, their states, notes, and which are private.
 
     Args:
         context: Shared dependencies of the task code.
@@ -186,9 +186,7 @@ async def prepare_extra_files(
         optional = {path: state for path, state in (of_folder or {}).items() if path not in in_tree}
         listing.files |= optional
         listing.optional = set(optional)
-        notes = list(_notes(extra, listing, choice.withheld))
-        if declined:
-            notes.append(f"files that you declined are sent only if --with names them: {some_paths(declined)}")
+        notes = list(_notes(extra, listing))
         if any(map(_may_be_built, listing.files)):
             sources = in_tree if of_folder else await _list_sources(context, snapshot, git, sent)
             listing.sources = sources.values()
@@ -208,9 +206,9 @@ async def prepare_extra_files(
                 stored = await trio.to_thread.run_sync(find_stored, mirror, listing, extra.names)
                 commit, changed_times = stored or (await store_files(git, mirror, listing, extra.names, folder), b"")
                 extra = replace(extra, commit=commit, changed_times=changed_times)
-        if moving := sorted(listing.optional.difference(listing.files)):
-            notes.append(f"not sent, since a program is writing them: {some_paths(moving)}")
-        return extra, listing.files, notes, choice.private
+        withheld = dict.fromkeys(declined, f"{AS_CHOSEN}; --with must name it") | choice.withheld
+        withheld |= dict.fromkeys(listing.optional.difference(listing.files), "a program is writing it")
+        return extra, listing.files, notes, replace(choice, withheld=withheld)
 
 
 async def _list_sources(context: TaskContext, snapshot: Snapshot, git: Git, sent: Path) -> dict[str, str]:
@@ -271,9 +269,7 @@ async def _withhold_private(
     return choice
 
 
-def _notes(extra: ExtraFiles, listing: Listing, withheld: Mapping[str, str]) -> Iterator[str]:
-    for reason in dict.fromkeys(withheld.values()):
-        yield f"not sent, {reason}: {some_paths([path for path, why in withheld.items() if why == reason])}"
+def _notes(extra: ExtraFiles, listing: Listing) -> Iterator[str]:
     if siblings := [f"../{name}" for name in extra.siblings]:
         yield f"sent without git history, and changes do not come back: {some_paths(siblings)}"
     if skipped := [path for path in listing.skipped if not path.endswith("__pycache__")]:

@@ -14,6 +14,7 @@ from mesh.base.printable import escaped_exactly, first_few, truncate
 from mesh.base.recent import put_newest
 from node.base.git.repository import Repository
 from node.tasks.requester.clone_answer import first_named
+from node.tasks.requester.file_consent import DENIED, UNNAMED
 from node.tasks.requester.ignored_here import settings_first
 from node.tasks.requester.private_files import is_log
 from node.tasks.requester.whole_folder import (
@@ -35,6 +36,8 @@ from node.tasks.state.task import NOT_SENT_BYTES_MAX, NOT_SENT_MAX, NotSent, Tas
 
 IGNORED = "ignored"
 """The reason for an ordinary file that a task does not get, because it does not get the folder."""
+BY_RULE = (DECLINED, DENIED, UNNAMED)
+"""The reasons that a standing answer or rule gives. Such a file is named whatever its kind, but not at each run."""
 _BECAUSE = "because of "
 _TREES_MAX = 8
 _NAMED_MAX = 6
@@ -46,7 +49,7 @@ def not_sent_rows(reasons: Mapping[str, str]) -> tuple[NotSent, ...]:
     """Choose the left-out paths that may change a result, the most likely first."""
 
     def may_matter(path: str) -> bool:
-        is_noise = reasons[path] != DECLINED and (is_log(path) or is_of_editor(path))
+        is_noise = reasons[path] not in BY_RULE and (is_log(path) or is_of_editor(path))
         is_inside = any(f"{folder}/" in reasons for folder in parents(path.removesuffix("/")))
         return not (is_noise or is_inside or reasons[path] in (INSTALLED, BOUND))
 
@@ -76,11 +79,12 @@ def reason_of(path: str, left_out: Mapping[str, str]) -> str:
 
 
 async def first_sent(store: TaskStore, repository: Repository, parts: Sequence[Part]) -> list[str]:
-    """Return the sent paths that are new to a clone. A new folder stands for its files, a build for later ones too."""
+    """Return the sent paths that are new to a clone. A new folder stands for its files; a build is no news."""
     # A folder whose files all stay here arrives empty, which is no news.
     parts = [part for part in parts if not (part.left_out and all(S_ISDIR(one.st_mode) for one in part.files.values()))]
+    parts = [part for part in parts if not (part.is_build or part.is_generated)]
     roots = {part.root for part in parts if part.files and part.root.endswith("/")}
-    paths = roots.union(*(part.files for part in parts if not (part.is_build or part.is_generated)))
+    paths = roots.union(*(part.files for part in parts))
     unseen = paths - _last_sent.get(repository.top, set())
     put_newest(_last_sent, repository.top, paths, _TREES_MAX)
     new = await first_named(store, repository, sorted(unseen))

@@ -161,6 +161,7 @@ class Draft:
         task: The task, once it is prepared. It has a folder, and is not recorded.
         whole: The ignored files that it gets, if it gets its folder as it is.
         private: The names of the private files that it gets in folders of ``--with``.
+        withheld: The files of such folders that stay here, each with the reason.
     """
 
     request: RunRequest
@@ -175,6 +176,7 @@ class Draft:
     whole: WholeFolder | None = None
     builds: Builds = field(default_factory=Builds)
     private: tuple[str, ...] = ()
+    withheld: Mapping[str, str] = field(default_factory=dict)
 
 
 def has_only_folder(spec: TaskSpec) -> bool:

@@ -24,7 +24,7 @@ from node.base.messages.ignored import IgnoredFiles
 from node.base.operations.call import Call
 from node.base.operations.protocol import NOTE
 from node.tasks.requester.clone_answer import is_first_note
-from node.tasks.requester.folder_notes import is_news_in_folder, not_sent_notes
+from node.tasks.requester.folder_notes import BY_RULE, is_news_in_folder, not_sent_notes
 from node.tasks.requester.ignored_here import (
     artifact_test,
     find_unsent,
@@ -94,8 +94,8 @@ async def find_unsent_variables(context: TaskContext, task: Task, names: Sequenc
 class RunNotes:
     """The notes for one caller.
 
-    With its argument ``compare``, the ignored files are compared. With ``once``, it gets a note of a workspace only if
-    that is new or the task fails. A caller that shows no notes passes neither, so that none counts as told.
+    With its argument ``compare``, the ignored files are compared. With ``once``, it gets a note only if that is new,
+    or a command fails for the first time. A caller that shows no notes passes neither, so that none counts as told.
     """
 
     context: TaskContext
@@ -112,11 +112,14 @@ class RunNotes:
             self.memory.forget(task)
         if unsent is not None:
             self.memory.start_of(task.key).unsent = unsent
+        # A file that is missing by nobody's choice may be the only sign of a skipped test, so each run names it.
+        if all(row.why in BY_RULE for row in task.not_sent):
+            return [note for note in (*notes, *not_sent_notes(task)) if self.is_due(task, note)]
         return [*(note for note in notes if self.is_due(task, note)), *not_sent_notes(task)]
 
     def is_due(self, task: Task, note: str) -> bool:
         """Check whether a note is to be shown now; if not, it is kept for the case that the task fails."""
-        if not self._is_once(task) or not task.spec.workspace or self.memory.of(task).is_new(note):
+        if not self._is_once(task) or self.memory.of(task).is_new(note):
             return True
         self.memory.start_of(task.key).held_back.append(note)
         return False
@@ -153,28 +156,31 @@ class RunNotes:
         # The end of a cancelled run of a watch is not printed, so nothing may count as told.
         told = Told() if task.state == "cancelled" else self._told(task)
         has_failed = task.state in ("failed", "timed_out")
-        notes = list(start.held_back) if has_failed else []
+        # In an edit loop one command fails many times, and the same notes explain none but the first.
+        is_first_failure = has_failed and told.is_new(("failed", task.spec.argv))
+        notes = list(start.held_back) if is_first_failure else []
+        is_brief = self.call.flag("once")
+        if is_brief and "cwd" not in self.call.args:  # This caller has not seen the start.
+            notes = list(dict.fromkeys([*notes, *not_sent_notes(task)]))
         if differences is not None:
             if start.not_in_folder is not None:
                 differences = [one for one in differences if is_news_in_folder(one, start.not_in_folder)]
             # What earlier parts have changed is named at the end of the whole run.
             new = [] if self.call.flag("later_part") else told.new_differences(differences)
-            due = differences if has_failed else new
-            if "cwd" in self.call.args and self.call.flag("once") and not has_failed:  # Its start has named them.
+            due = differences if is_first_failure else new
+            if is_brief:  # One line names them all.
                 due = [one for one in due if one.kind != "not_sent"]
             notes += self._sentences(task, due)
-        # Packages that only the install there has added say nothing about a success.
-        is_relevant = not packages or any(package.here for package in packages)
-        if of_packages and (has_failed or (is_relevant and told.is_new(tuple(packages or [of_packages])))):
-            notes.append(of_packages)
-        if task.state != "cancelled":
-            notes += [note for note in place_notes(task, self._name(task)) if await self._is_first(task, note)]
-        if not is_complete and (told.is_new("incomplete") or has_failed):
-            notes.append(f"ignored files on {self._name(task)} are not compared")
-        if task.spec.workspace:
-            news = _without_told(result, told)
-            if task.state == "done" and task.is_warm:  # The cause of a new checkout is news each time.
-                result = news
+        if has_failed or not is_brief:  # These need no action, but may explain a failure.
+            unlike_home = [of_packages, *place_notes(task, self._name(task))]
+            if not is_complete:
+                unlike_home.append(f"ignored files on {self._name(task)} are not compared")
+            notes += [note for note in unlike_home if note and told.is_new(note)]
+        news = _without_told(result, told)
+        if task.state == "done" and task.is_warm:  # The cause of a new checkout is news each time.
+            result = news
+        elif task.state == "done" and not task.spec.workspace:
+            result["detail"] = news["detail"]
         return result | {"notes": notes}
 
     def of_parts(self, tasks: Mapping[str, Task]) -> str:

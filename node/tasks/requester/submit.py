@@ -20,7 +20,7 @@ from node.base.agents.prompt_text import Author, prompt_for
 from node.base.git.bare import copy_bare
 from node.base.git.caller_index import find_caller_index
 from node.base.git.repository import Repository, find_repository
-from node.base.git.snapshot import Snapshot, take_snapshot
+from node.base.git.snapshot import Snapshot, take_snapshot, withheld_notes
 from node.base.git.untracked import check_new_untracked
 from node.base.messages.agents import AgentSpec
 from node.base.messages.auto_setup import AutoSetup
@@ -44,6 +44,7 @@ from node.base.peers.machine_names import expiry_of
 from node.base.system.free_space import DISK_FREE_BYTES_MIN
 from node.base.system.open_at import inode_of
 from node.base.system.remove import remove_folder, removed_on_failure
+from node.tasks.environment.needs import fit_to_command
 from node.tasks.requester.agent_builds import choose_builds, with_lacking
 from node.tasks.requester.agent_config import with_agent_config
 from node.tasks.requester.agent_limits import limited_task, limits_note
@@ -257,9 +258,10 @@ class TaskSubmitter:
         draft.notes = (*notes, *draft.notes)
         if request.agent or request.terminal:
             return auto_setup
-        return dataclasses.replace(
-            auto_setup, installs=tuple(with_own_package(top, one) for one in auto_setup.installs)
-        )
+        installs = [with_own_package(top, one) for one in auto_setup.installs]
+        path = request.shell.get("PATH") or context.environment.get("PATH", "")
+        fitted = await trio.to_thread.run_sync(fit_to_command, installs, draft.command, top, start, path)
+        return dataclasses.replace(auto_setup, installs=fitted)
 
     async def _draft(self, request: RunRequest, repository: Repository | None) -> Draft:
         context = self._context
@@ -297,10 +299,9 @@ class TaskSubmitter:
             await choose_ignored(context, draft, snapshot)
         request = draft.request
         of_folder = draft.whole.files if draft.whole else draft.builds.files
-        extra_files, further, extra_notes, private = await extra_files_for(
-            context, request, snapshot, folder, of_folder
-        )
-        draft.private = private
+        extra_files, further, extra_notes, choice = await extra_files_for(context, request, snapshot, folder, of_folder)
+        draft.private = choice.private
+        draft.withheld = choice.withheld
         auto_setup = await self._set_up(draft, snapshot, further) if snapshot else None
         if snapshot and request.detach and not self._is_linked(request.node):
             await keep_snapshot(context, folder / "sent", snapshot.git_state or snapshot.commit)
@@ -352,7 +353,7 @@ class TaskSubmitter:
             notes = ("no files are sent to the agent, and files that it writes do not come back",)
         if snapshot and _misleads_about_changes(request, snapshot):
             notes = (*notes, "git there shows your changes as committed; to keep them uncommitted, add --keep-dirty")
-        if task.agent_depth:
+        if task.agent_depth and task.spec.agent:
             notes = (*notes, limits_note(task))
         if snapshot is None:
             return SubmittedTask(task, (), notes, left_out, draft.unsent)
@@ -392,10 +393,9 @@ class TaskSubmitter:
             extra_files=extra_files,
         )
         present, layout_notes = await self._with_layout(request, present, snapshot, further)
-        if lacking := [*snapshot.declined, *builds.lacking]:
+        if lacking := [*snapshot.dropped, *builds.lacking]:
             layout_notes.append(f"not sent: {some_paths(lacking)}")
-        if snapshot.reverted:
-            layout_notes.append(f"sent as committed, as you chose: {some_paths(snapshot.reverted)}")
+        layout_notes += withheld_notes({}, snapshot.reverted)
         return present, dataclasses.replace(snapshot, notes=(*snapshot.notes, *layout_notes))
 
     async def _with_place(self, request: RunRequest, spec: TaskSpec, snapshot: Snapshot, folder: Path) -> TaskSpec:

@@ -22,7 +22,7 @@ from node.tasks.requester.folder_notes import mentioned_hint
 from node.tasks.requester.path_dependencies import find_dependencies
 from node.tasks.state.builds import is_configured_build
 from node.tasks.state.context import TaskContext
-from node.tasks.state.failure_clues import SEARCHED_BYTES, Clues, find_clues_untrusted
+from node.tasks.state.failure_clues import SEARCHED_BYTES, Clues, find_clues_untrusted, lines_about_lacks
 from node.tasks.state.output_reader import read_tail
 from node.tasks.state.task import Task
 
@@ -61,7 +61,7 @@ def missing_build(context: TaskContext, task: Task) -> str:
 
 async def unsent_hint(context: TaskContext, task: Task) -> str:
     """Name the unsent file that a failed command's output points to, and the flag that sends it; empty without one."""
-    output = os.fsdecode(_output_to_explain(context, task) or b"")
+    output = lines_about_lacks(_output_to_explain(context, task) or b"")
     top, start = Path(os.fsdecode(task.origin)), os.fsdecode(task.spec.folder)
     if hint := mentioned_hint(task.not_sent, output, start):
         return hint

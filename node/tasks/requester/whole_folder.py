@@ -15,6 +15,7 @@ from unicodedata import normalize
 from mesh.base.crypto import digest
 from mesh.base.printable import escaped_exactly
 from node.base.git.tree_check import BadTree, case_clashes, check_path, is_git_name
+from node.base.git.untracked import AS_CHOSEN
 from node.base.messages.extra_files import EMPTY_MARK, MACHINE_BOUND, stored_path
 from node.base.system.files import read_plain
 from node.tasks.requester.archive_members import is_archive
@@ -33,7 +34,7 @@ FOLDER_FILES_MAX = 20_000
 
 INSTALLED, BOUND, NESTED, LARGE = "installed or cached", "absolute paths", "another repository", "too large"
 FOREIGN, UNREADABLE, PARTIAL = "for another system", "unreadable", "rest of that build"
-DECLINED, CLASH = "as you chose", "names differ only by case"
+DECLINED, CLASH = AS_CHOSEN, "names differ only by case"
 """Reasons for which a path is left out."""
 WITHHELD = (SECRET, COPY, NAMESAKE, VALUE, DECLINED, UNREADABLE, PARTIAL, CLASH, UNSEARCHED)
 """Those of them for which the worker has nothing in the path's place."""

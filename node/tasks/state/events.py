@@ -149,6 +149,7 @@ class Exited:
         is_warm: It ran in the workspace of an earlier task.
         left: Its files that are not in its result, or None.
         ignored: The ignored files with which it started in its workspace, or None.
+        cause: Sentence that explains a failure, or empty.
     """
 
     outcome: str
@@ -164,6 +165,7 @@ class Exited:
     is_warm: bool = False
     left: LeftOutput | None = None
     ignored: IgnoredFiles | None = None
+    cause: str = ""
 
 
 @dataclass(frozen=True, slots=True)

@@ -46,7 +46,7 @@ def find_clues_untrusted(output: bytes) -> Clues:
     paths: list[str] = []
     variables: list[str] = []
     ports: list[str] = []
-    lines = [line[:_LINE_CHARS] for line in _COLOUR.sub("", os.fsdecode(output[-SEARCHED_BYTES:])).splitlines()]
+    lines = _lines(output)
     for before, line in reversed(list(zip(["", *lines], lines, strict=False))):
         if _MISSING.search(line):
             # A bare word is a path only in the form "cat: data: No such file".
@@ -58,6 +58,15 @@ def find_clues_untrusted(output: bytes) -> Clues:
             ports += _PORT.findall(line) or [str(port) for name, port in SERVICE_PORTS.items() if name in line.lower()]
     plain = (re.sub("^/+", "/", path) for path in paths if 0 < len(path) <= 300 and path.isprintable())
     return Clues(_first(plain), _first(variables), tuple(map(int, _first(ports))))
+
+
+def lines_about_lacks(output: bytes) -> str:
+    """Keep the lines at the end of a task's output that call something missing or unset."""
+    return "\n".join(line for line in _lines(output) if _MISSING.search(line) or _UNSET.search(line))
+
+
+def _lines(output: bytes) -> list[str]:
+    return [line[:_LINE_CHARS] for line in _COLOUR.sub("", os.fsdecode(output[-SEARCHED_BYTES:])).splitlines()]
 
 
 def _first(found: Iterable[str]) -> tuple[str, ...]:

@@ -19,6 +19,7 @@ from signal import Signals
 from mesh.base.printable import truncate
 from node.base.config.policy_rules import TaskCaps
 from node.base.messages.tasks import RECORD_BYTES_MAX, RECORDS_MAX, STATES, AnswerRecord, Hop
+from node.base.operations.protocol import NOTE
 from node.tasks.policy import Allow, Deny
 from node.tasks.state.events import (
     Action,
@@ -142,7 +143,7 @@ def _apply_report(task: Task, event: WorkerReported) -> Transition:
         state=state,
         exit_code=report.exit_code,
         reason=report.reason,
-        detail=_with_note(report.detail, imported.note),
+        detail=_with_note(report.detail, _as_remark(imported.note, report.detail, state)),
         started_ms=report.started_ms,
         ended_ms=report.ended_ms,
         output_bytes=report.output_bytes,
@@ -176,6 +177,13 @@ def _apply_report(task: Task, event: WorkerReported) -> Transition:
 def _with_note(detail: str, note: str) -> str:
     """Append the note about a result to the detail that the worker reported."""
     return _bounded(f"{detail.rstrip('. ')}. {note}" if detail and note else detail or note)
+
+
+def _as_remark(note: str, detail: str, state: str) -> str:
+    """Mark a note that follows the detail of a failed task, so that it does not read as the cause."""
+    if state not in ("failed", "timed_out") or NOTE in detail or not note:
+        return note
+    return NOTE + note.replace(NOTE, "", 1)
 
 
 def _bounded(detail: str) -> str:
@@ -350,13 +358,14 @@ def _finish(task: Task, event: Exited | ExecutorLost, now_ms: int) -> Transition
     state, reason, detail = event.final_state or _final_state(event)
     if state == "cancelled" and task.reason in _ENDED_BY_WORKER:
         state, reason, detail = _ENDED_BY_WORKER[task.reason]
+    detail += event.cause
     over = with_end(
         running,
         state,
         event.ended_ms,
         exit_code=event.code,
         reason=reason,
-        detail=_bounded(f"{detail}{event.note}".strip()),
+        detail=_bounded(f"{detail}{_as_remark(event.note, detail, state)}".strip()),
     )
     started_ms = event.started_ms if began else None
     over = dataclasses.replace(

@@ -514,12 +514,13 @@ class TaskRunner:
             collected_bytes = exit_.collected and result_bytes(self._context, task)
             is_collectable = has_result(task.spec) and exit_.outcome not in NOT_RUN and not exit_.in_setup
             notes = await self._environment_notes(task, exit_, workspace.note if workspace else "")
+            cause = await failure_hint(self._context.for_task(task.spec), task, exit_)
             move_back(self._context, task.key)
             note = await self._keep_work(task, collected=bool(collected_bytes)) if is_collectable else ""
             keeps_tree = self.workspaces.keeps_tree(task, exit_)
             if of_extra_files := await withdraw_extra_files(self._context, task, keeps_tree=keeps_tree):
-                hint, _, remarks = notes.partition(NOTE)
-                notes = hint + NOTE + of_extra_files + remarks
+                warning, _, remarks = notes.partition(NOTE)
+                notes = warning + NOTE + of_extra_files + remarks
             left = await self.workspaces.finish(task, exit_, self._secrets.get(task.key, []))
             with_secrets = self.workspaces.files_with_secrets(task.key)
             note += in_workspace_note(task, with_secrets, left, self._context.directory.me.unique_name)
@@ -527,10 +528,11 @@ class TaskRunner:
                 ignored = dataclasses.replace(ignored, builds=self.workspaces.builds_of(task.key))
             note += notes
             if exit_.outcome == "timed_out" and task.key in self._asking:
-                note = f"the agent was waiting for a person's answer. {note}"
+                cause = f"the agent was waiting for a person's answer. {cause}"
             self._asking.discard(task.key)
             exited = dataclasses.replace(
-                exited_event(exit_, note if lost_by else remark + note),
+                exited_event(exit_, note),
+                cause=cause if lost_by else remark + cause,
                 result_bytes=collected_bytes,
                 is_warm=bool(workspace and workspace.is_warm),
                 left=left,
@@ -577,7 +579,7 @@ class TaskRunner:
         if context.is_persons(task):
             notes = await self._name_earlier_logins() + notes + context.space.take_news()
         notes = offline_note(context, task) + notes
-        return await failure_hint(context, task, exit_) + (notes and NOTE + notes)
+        return notes and NOTE + notes
 
     async def _name_earlier_logins(self) -> str:
         if not self._has_earlier_logins:
@@ -676,7 +678,8 @@ def exited_event(exit_: ExitStatus, note: str = "") -> Exited:
     """Convert an executor's record of the end to the event."""
     notes = [note]
     if exit_.leftovers:
-        notes.append(f"{exit_.leftovers} processes it left running were ended. ")
+        mark = "" if NOTE in note else NOTE  # A build tool's daemon is left by each run, and a remark comes once.
+        notes.append(f"{mark}{exit_.leftovers} processes it left running were ended. ")
     if exit_.unkillable:
         notes.append(f"{exit_.unkillable} processes could not be ended. ")
     if exit_.lost_bytes:

@@ -201,8 +201,10 @@ def _time_hint(context: TaskContext, task: Task) -> str:
     if limit_s < task.spec.wanted_s:
         source = "the policy" if limit_s == task.caps.timeout_s else "tasks.timeout_s"
         return f"{source} there sets it to {duration(limit_s)}. "
-    if task.spec.step or task.agent_depth:
+    if task.spec.step:
         return ""
+    if task.agent_depth:
+        return f"it was {duration(limit_s)}. "
     return f"it was {duration(limit_s)}; --timeout changes it. "
 
 

@@ -109,7 +109,7 @@ def pool(machines: Pool) -> Iterator[Pool]:
 
 def test_a_full_worker_is_not_chosen_and_is_missing_from_all(pool: Pool) -> None:
     pool.full.add("mini")
-    said = " ".join(pool.laptop.run("run", "any", "--", "true").err.split())
+    said = " ".join(pool.laptop.run("run", "any", "-v", "--", "true").err.split())
     assert "chose tower" in said
     assert "mini (the disk of mini has less than 200 MB free)" in said
     parts = pool.laptop.lines("run", "any", "--all", "--", "true", code=125)[-1]["parts"]

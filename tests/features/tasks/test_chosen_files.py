@@ -85,7 +85,7 @@ def test_a_new_file_is_named_is_listed_and_after_a_no_leaves_no_trace(person: Pe
     files = person.files(top, "--ask-setup")
     assert ("data/payroll" in files, len(files)) == (False, 23), "Enter does not undo the no"
     ran = person.sh(top, "ls data", "--with", "data")
-    assert ("payroll" in ran.out, "only if --with names them: data/payroll" in ran.err) == (False, True)
+    assert ("payroll" in ran.out, "data/payroll (as you chose; --with must name it)" in ran.err) == (False, True)
     assert "data/payroll" in person.files(top, "--with", "data/payroll")
     assert "payroll" not in decline(person, top, "data/payroll", script="ls data").out, "nor does naming it again"
     laptop.run("task", "files", "--send", "data/payroll", cwd=top)
@@ -147,7 +147,7 @@ def test_an_untracked_file_that_the_agent_may_not_read_stays_here(person: Person
     write(top, {"notes.txt": "Heron4Quill", "open.txt": "Otter9Reed"})
     person.is_typing = False
     said = person.laptop.run("delegate", "mini", "--agent", "claude", "look", cwd=top).err
-    assert "may not read it: notes.txt" in said
+    assert "not sent: notes.txt (since the agent may not read it)" in said
     assert (has_trace(person.mini, "Heron4Quill"), has_trace(person.mini, "Otter9Reed")) == (False, True)
 
 

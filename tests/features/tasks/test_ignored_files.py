@@ -90,9 +90,21 @@ def test_the_notes_on_ignored_files_take_three_lines(fleet: Fleet):
     fleet.sh(top, "touch bb cc dd z.env")
     assert [line.partition(";")[0] for line in fleet.sh(top, "false", code=1).err.splitlines()[1:-1]] == [
         "ignored, and different on mini: z.env, bb",
-        "ignored, and not sent to mini: aa",
-        "ignored, and also not the same on mini: cc, dd",
+        "ignored, not compared, and perhaps different on mini: cc",
+        "ignored, and only on mini: dd",
     ]
+
+
+def test_a_declined_file_is_named_once_and_a_failure_names_only_its_cause(fleet: Fleet):
+    top = fleet.project("quiet", {"local.cfg": "1"})
+    fleet.laptop.run("task", "files", "--keep", "local.cfg", cwd=top)
+    line, last = "not sent: local.cfg (as you chose)\n", "hivemesh: failed on mini with exit code 1"
+    assert [fleet.sh(top).err for _ in range(2)] == [line, ""]
+    script = "echo reading local.cfg if present; echo password >~/.netrc; false"
+    said = [fleet.sh(top, script, code=1).err for _ in range(2)]
+    assert said[1] == f"note: deleted as a login: ~/.netrc.\n{last}\n"
+    assert said[0] == line + said[1]
+    assert f"{last}: local.cfg was not sent" in fleet.sh(top, "cat local.cfg", code=1).err.splitlines()[-1]
 
 
 def test_a_run_beside_a_server_names_the_changes_that_it_misses_and_later_runs_get_them(fleet: Fleet):
@@ -120,7 +132,7 @@ def test_static_files_are_no_secrets_for_a_word_in_their_name(fleet: Fleet):
 
 def test_notes_tell_two_parts_on_one_machine_apart(fleet: Fleet):
     top = fleet.project("twice", {"local.cfg": ""})
-    notes = fleet.sh(top, ": $HIVEMESH_SHARD; false", "--split", code=1, on="mini,mini").err
+    notes = fleet.sh(top, ": $HIVEMESH_SHARD; false", "--split -v", code=1, on="mini,mini").err
     assert re.findall("(?m)^part (./2): ignored, and not sent to mini: local.cfg", notes) == ["1/2", "2/2"]
 
 

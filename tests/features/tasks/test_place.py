@@ -129,9 +129,12 @@ def test_a_run_has_the_type_of_the_terminal(fleet: Fleet):
 
 def test_a_run_without_a_sandbox_keeps_the_workers_zone_and_hears_that_once(fleet: Fleet):
     top = fleet.project("script", {})
-    runs = [fleet.laptop.run("run", "mini", "--as-me", "--", "date", "+%z", cwd=top, TZ="Asia/Tokyo") for _ in range(2)]
-    note = "the time zone is UTC on mini, and Asia/Tokyo here\n"
-    assert [(ran.out, ran.err) for ran in runs] == [("+0000\n", note), ("+0000\n", "")]
+    words = ("run", "mini", "--as-me", "--", "sh", "-c")
+    runs = [
+        fleet.laptop.run(*words, f"date +%z; exit {code}", cwd=top, TZ="Asia/Tokyo", code=code) for code in (0, 1, 1)
+    ]
+    note, last = "the time zone is UTC on mini, and Asia/Tokyo here\n", "hivemesh: failed on mini with exit code 1\n"
+    assert [(ran.out, ran.err) for ran in runs] == [("+0000\n", ""), ("+0000\n", note + last), ("+0000\n", last)]
 
 
 @pytest.mark.parametrize("name", SETTINGS)
@@ -159,15 +162,15 @@ def test_an_isolated_task_sees_no_further_settings(fleet: Fleet):
         ("rustc", "rustc 1.2.3 (4d91de4e4 2025-02-17)"),
     ],
 )
-def test_another_version_is_named_once(fleet: Fleet, tmp_path: Path, name: str, output: str):
+def test_another_version_is_named_on_request(fleet: Fleet, tmp_path: Path, name: str, output: str):
     if not shutil.which(name, path=PATH):
         program(fleet.mini.user / "tools" / name, f"echo '{output.replace('1.2.3', '1.5.0')}'")
         fleet.mini.run("config", "add", "tasks.sandbox_read", str(fleet.mini.user / "tools"))
     top = fleet.project(f"version-{name}", {})
     program(tmp_path / name, f"echo '{output}'")
     words = ("run", "mini", "--", name, "version" if name == "go" else "--version")
-    first = fleet.laptop.run(*words, cwd=top, PATH=f"{tmp_path}:{PATH}")
-    assert re.fullmatch(r"\w+ is (\d+\.[\d.]+) on mini, and 1.2.3 here\n", first.err)[1] in first.out
+    first = fleet.laptop.run("-v", *words, cwd=top, PATH=f"{tmp_path}:{PATH}")
+    assert re.search(r"\w+ is (\d+\.[\d.]+) on mini, and 1.2.3 here\n", first.err)[1] in first.out
     if name == "python3":
         assert fleet.laptop.run(*words, cwd=top, PATH=f"{tmp_path}:{PATH}").err == ""
 
@@ -176,7 +179,7 @@ def test_nothing_of_the_project_runs_for_its_version_and_no_unused_pin_is_advise
     top = fleet.project("pixi", {".pixi/envs/default/conda-meta/python-3.77.1-h0.json": ""}, ".pixi")
     write(top, {".python-version": "3.55"})
     program(top / ".pixi/envs/default/bin/python3", f"touch {tmp_path}/ran")
-    words = ("run", "mini", "--auto-setup", "--", "python3", "-V")
+    words = ("run", "mini", "--auto-setup", "-v", "--", "python3", "-V")
     notes = fleet.laptop.run(*words, cwd=top, PATH=f"{top}/.pixi/envs/default/bin:{PATH}").err
     assert "and 3.77.1 here" in notes
     assert "3.55" not in notes
@@ -191,7 +194,6 @@ def test_an_environment_that_git_does_not_ignore_stays_here_and_never_comes_back
     before = (top / "new/env/pyvenv.cfg").read_text()
     ran = fleet.sh(top, "ls new; mkdir new/env; echo 1 | tee src/app.py >new/env/pyvenv.cfg", "--auto-setup --apply")
     assert ran.out.startswith("notes\n")
-    assert "works only here: new/env\n" in ran.err
     assert "ignored, and" not in ran.err
     assert [(top / name).read_text() for name in ("src/app.py", "new/env/pyvenv.cfg")] == ["1\n", before]
     assert fleet.sh(top, "ls new").out == "env\nnotes\n"

@@ -198,7 +198,7 @@ def test_the_environment_there_holds_nothing_of_the_node(fleet: Fleet) -> None:
 
 def test_any_is_the_machine_that_runs_it_at_once_and_says_why_not_the_others(fleet: Fleet) -> None:
     """And where none fits, each of them with its reason."""
-    ran = sh(fleet.laptop, "any", "echo here", "--where", "os=linux")
+    ran = sh(fleet.laptop, "any", "echo here", "--where", "os=linux", "-v")
     assert ran.out == "here\n"
     assert re.search(
         r"chose mini: 0 of 2 slots taken, [^;]*; not tower \(0 of 2 slots taken, asks a person first, [^)]*\), gone \(",

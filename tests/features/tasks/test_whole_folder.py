@@ -261,6 +261,7 @@ def test_packages_that_differ_from_those_at_home_are_named_and_their_names_stay_
     top = person.project("packages", files, ".venv")
     write(top, {f"{site}/{name}.dist-info/METADATA": "" for name in ("zebra-2.0", "narwhal-1.0")})
     write(top, {".venv/pyvenv.cfg": ""})
-    notes = person.sh(top).err
+    assert "packages" not in person.sh(top).err
+    notes = person.sh(top, "false", code=1).err
     assert "packages on mini differ from your .venv: zebra (1.0, here 2.0), narwhal (missing there)" in notes
     assert b"narwhal" not in person.mini.bytes_at_rest()

@@ -49,10 +49,10 @@ def test_any_knows_warm_caches_and_holds(workers: list[Node]):
     (project / ".hivemesh/setup").write_text("#!/bin/sh\nmkdir -p target; touch target/made\n")
     (project / ".hivemesh/setup").chmod(0o755)
     laptop.run("run", "mini", "--yes", "--", "true", cwd=project)
-    said = laptop.run("run", "any", "--yes", "--", "true", cwd=project).err
+    said = laptop.run("run", "any", "-v", "--yes", "--", "true", cwd=project).err
     assert re.search(r"chose mini: [^;]*has the repository and its setup; not tower", said), said
     mini.run("fleet", "hold", "--here")
-    said = laptop.run("run", "any", "--yes", "--", "true", cwd=project).err
+    said = laptop.run("run", "any", "-v", "--yes", "--", "true", cwd=project).err
     mini.run("fleet", "release", "--here")
     assert re.search(r"chose tower: [^;]*; not mini \(the task would wait: ", said), said
 

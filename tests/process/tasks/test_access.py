@@ -184,7 +184,7 @@ def test_a_script_without_input_is_not_asked_on_a_terminal(scene: Scene):
     with open_windows() as windows:
         window = windows.open([*words, "false"], scene.laptop.environ)
         window.wait("exit=1")
-        assert "not sent to mini: .env" in window.screen()
+        assert "not sent: .env" in window.screen()
         assert "--as-me" not in window.screen(), "nothing shows refused access"
         (shop / ".env").unlink()
         for line, has_tip in (("echo AssertionError; false", False), ("touch /usr/x", True), ("touch /usr/y", False)):

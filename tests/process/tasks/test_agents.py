@@ -100,7 +100,7 @@ def test_ignored_files_that_were_not_sent_are_named_to_the_person_alone(scene: S
     note = "not sent: plan-for-june.local.py (ignored)"
     detached = scene.laptop.run("delegate", "mini", "--agent", "claude", "--detach", "SAY done", cwd=shop)
     assert note in detached.err
-    assert "not sent to mini: plan-for-june" in scene.laptop.run("wait", detached.out.strip()).err
+    assert note in scene.laptop.run("wait", detached.out.strip()).err
     assert "plan-for-june" not in json.dumps([body for _, _, body in scene.models.seen])
     assert b"plan-for-june" not in scene.mini.bytes_at_rest()
 

@@ -68,7 +68,7 @@ def test_an_agent_submits_work_with_its_own_rights_only(fleet: Fleet) -> None:
     fleet.tower.run("allow", item["id"])
     ran = laptop.finish(running)
     assert ran.out == "done by an agent\n"
-    assert "limits of this task, because an agent started it: 1h\n" in ran.err
+    assert laptop.ask("task", "list")[0]["timeout_s"] == 3600
     for words, option in (
         (("run", "mini", "--yes", "--", "true"), "--yes"),
         (("run", "mini", "--env", "TOKEN", "--", "true"), "--env"),

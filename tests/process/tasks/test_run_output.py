@@ -64,9 +64,12 @@ def test_a_run_without_a_terminal_ends_with_its_reader(desk: Desk):
 
 
 @needs_npm
-def test_a_script_gets_the_output_of_an_install(desk: Desk):
+def test_a_script_gets_one_line_of_an_install_and_the_log_has_its_output(desk: Desk):
     top = desk.project("script", "printf 'chatter %s' shown")
-    assert "chatter shown" in desk.laptop.run("run", "mini", "--auto-setup", "--", "true", cwd=top).err
+    (top / "new.js").write_text("")
+    said = desk.laptop.run("run", "any", "--auto-setup", "--", "true", cwd=top).err
+    assert said == "hivemesh: npm install --no-package-lock\n"
+    assert "chatter shown" in desk.laptop.run("logs", desk.laptop.ask("task", "list")[0]["task"]).err
 
 
 @needs_npm

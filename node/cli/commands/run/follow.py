@@ -689,7 +689,8 @@ def end(task: replies.Task, console: Console, *, tree: object = None) -> int:
         exit_code = f" with exit code {shown(task['exit_code'])}" if own else ""
         lacks_folder = task.get("reason") == "no_folder"
         # Either machine may have refused the task.
-        state = "not started" if task.get("state") == "refused" or lacks_folder else shown(task.get("state"))
+        is_refused = task.get("state") == "refused" or task.get("reason") in ("no_folder", "no_installer")
+        state = "not started" if is_refused else shown(task.get("state"))
         text = f"hivemesh: {state} on {shown(task.get('name'))}{exit_code}"
         if task.get("reason") == "not_found" and not has_remarks:
             _print_missing_program(task, console)

@@ -1,11 +1,10 @@
-"""Keeps the output of automatic installs off a person's terminal unless they fail; ``logs`` has all of it."""
+"""Keeps the output of automatic installs out of a run's own unless they fail; ``logs`` has all of it."""
 
 from __future__ import annotations
 
 from node.base import replies
 from node.base.operations.protocol import INSTALL_FAILED
 from node.cli.console import Console
-from node.cli.shared.tasks.status_line import LiveLine
 
 HELD_BYTES_MAX = 4 << 20
 """Output of installs that is held back; with more, all of it is shown."""
@@ -20,7 +19,7 @@ class InstallOutput:
     """
 
     def __init__(self, console: Console) -> None:
-        self._is_hiding = LiveLine(console).wanted and not console.verbose
+        self._is_hiding = not console.verbose
         self._end = 0
         self._held = bytearray()
         self._unfinished = bytearray()

@@ -85,7 +85,7 @@ async def test_a_new_log_is_named_and_stops_nothing(tmp_path):
     async with open_desk(tmp_path) as desk:
         begun = await desk.tasks.start(RunRequest(desk.mini.node, ["true"], cwd=shop, with_paths=("data",)))
         assert sent(desk, begun.task) == {"data/a"}
-        assert [note.rpartition(": ")[2] for note in begun.notes] == ["debug.log", "data/debug.log"]
+        assert {row.path for row in begun.task.not_sent} == {"debug.log", "data/debug.log"}
 
 
 async def test_a_yes_lasts_for_the_chosen_files_on_own_machines_only(tmp_path):
