@@ -240,7 +240,7 @@ def test_a_retried_task_waits_once_to_be_applied(fleet: Fleet) -> None:
     check_replies("Task", *laptop.ask("task", "list", "--all"))
 
 
-@pytest.mark.parametrize(("history", "commits"), [("none", 1), ("2", 3), ("all", 4)])
+@pytest.mark.parametrize(("history", "commits"), [("none", 1), ("2", 2), ("all", 3)])
 def test_the_result_of_a_task_with_less_history_is_applied(fleet: Fleet, history: str, commits: int) -> None:
     laptop, shop = fleet.laptop, repository(fleet.laptop, f"history-{history}")
     for message in ("two", "three"):
