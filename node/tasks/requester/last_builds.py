@@ -178,22 +178,20 @@ class MissedBuilds:
     Attributes:
         older: Those of which it had an older one, with the place of the last.
         lacking: Those that were dropped or are elsewhere, each with that place and the cutoff.
-        unsent: Those of the lacking ones that are at home, and were not sent.
     """
 
     older: dict[str, str] = field(default_factory=dict)
     lacking: dict[str, tuple[str, int]] = field(default_factory=dict)
-    unsent: set[str] = field(default_factory=set)
 
     def notes(self, task: Task, worker: str, told: Told) -> Iterator[str]:
-        """Name the older builds, and after a failure those that may be its cause."""
+        """Name the older builds, and at a command's first failure those that may be its cause."""
         for place, names in _by_place(self.older):
             yield f"older build on {worker}: {names}; your last one is {place}"
         if task.state not in ("failed", "timed_out"):
             return
         due = {}
         for path, (place, cutoff) in self.lacking.items():
-            if told.is_new((path, cutoff, task.spec.argv)) or path in self.unsent:
+            if told.is_new((path, cutoff, task.spec.argv)):
                 due[path] = place
         for place, names in _by_place(due):
             if place == _HERE:
@@ -228,8 +226,6 @@ def find_missed_builds(context: TaskContext, task: Task) -> MissedBuilds:
             missed.older[path] = place
         elif build.worker or serial == 0:
             missed.lacking[path] = place, build.cutoff
-            if build.written_ns and not build.is_sent:
-                missed.unsent.add(path)
     return missed
 
 

@@ -32,6 +32,7 @@ from node.tasks.requester.ignored_here import (
     looks_like_settings,
     settings_first,
 )
+from node.tasks.requester.last_builds import find_missed_builds
 from node.tasks.requester.place import place_notes
 from node.tasks.requester.receive_packages import other_packages
 from node.tasks.requester.request import SubmittedTask
@@ -40,7 +41,7 @@ from node.tasks.requester.whole_folder import is_build_folder
 from node.tasks.state.builds import is_configured_build
 from node.tasks.state.context import TaskContext
 from node.tasks.state.differences import Difference, Files, OtherPackage, compare, compare_parts
-from node.tasks.state.left_output import parents
+from node.tasks.state.left_output import left_json, left_without_builds, parents
 from node.tasks.state.task import Task
 
 VARIABLES_MAX = 1_000
@@ -150,8 +151,13 @@ class RunNotes:
         is_complete = task.ignored is not None or not task.is_warm
         packages, of_packages = await self._packages(task)
         result = shown | {"differences": _differences_json(differences, packages, is_complete=is_complete)}
+        missed = find_missed_builds(self.context, task)
+        if result["differences"] is not None:
+            result["differences"]["older_builds"] = list(map(escaped_exactly, missed.older))
         if not self.call.flag("in_words"):
             return result
+        if task.left and self._is_once(task):
+            result |= left_json(left_without_builds(task.left), task.spec.folder)
         _offer_single_files(task, result["left"] or {})
         # The end of a cancelled run of a watch is not printed, so nothing may count as told.
         told = Told() if task.state == "cancelled" else self._told(task)
@@ -181,7 +187,7 @@ class RunNotes:
             result = news
         elif task.state == "done" and not task.spec.workspace:
             result["detail"] = news["detail"]
-        return result | {"notes": notes}
+        return result | {"notes": [*notes, *missed.notes(task, self._name(task), told)]}
 
     def of_parts(self, tasks: Mapping[str, Task]) -> str:
         """Say in which ignored files the parts of a split run differed at their start; empty if that is not new.

@@ -216,7 +216,7 @@ def test_notes_are_about_the_command(fleet: Fleet):
     fleet.sh(top, "mkdir dist; echo 1 >dist/a.js")
     write(top, {"dist/a.js": "2"})
     assert fleet.laptop.run("run", "mini", "--warm", "--", "ls", cwd=top).err == "not sent: dist/ (ignored)\n"
-    assert "older build" in fleet.laptop.run("run", "mini", "--warm", "--", "cat", "dist/a.js", cwd=top).err
+    assert "build dropped" in fleet.laptop.run("run", "mini", "--warm", "--", "cat", "dist/a.js", cwd=top, code=1).err
 
 
 def test_the_sandbox_is_suspected_only_after_refused_access(fleet: Fleet, monkeypatch: pytest.MonkeyPatch):

@@ -224,7 +224,7 @@ def test_a_configured_build_at_home_is_replaced_only_with_a_yes(person: Person, 
     top = person.project(f"bound-{mark[:5]}", {}, "build")
     write(top, {f"build/{mark}": "home", "build/build.ninja": "home"})
     make = f"mkdir -p build/meson-private; echo there | tee build/{mark} build/build.ninja build/report.txt"
-    (offer,) = re.findall(r" (apply \w+ --artifact) build/FILE\n", person.sh(top, make).err)
+    (offer,) = re.findall(r" (apply \w+ --artifact) build/FILE\n", person.sh(top, make, "-v").err)
     assert "would break your build/" in laptop.run(*offer.split(), "build", cwd=top, code=5).err
     laptop.run(*offer.split(), "build/report.txt", cwd=top)
     assert "would break your build/" in person.sh(top, make, "--artifact", "build", "--apply", code=125).err
