@@ -2,7 +2,7 @@
 
 In the clone, ``git push --mirror`` would publish those refs, and with them untracked and decrypted files. A store
 borrows nothing from its clone, so a rebase and ``git gc`` there take nothing away. It begins with hard links to the
-clone's objects, and then gets only those that it lacks.
+clone's objects, or empty if the clone is on another mount, and then gets only those that it lacks.
 """
 
 from __future__ import annotations
@@ -115,6 +115,8 @@ class RefStore:
             try:
                 if commits := [order.split(" ")[2] for order in orders if order.startswith("update ")]:
                     await self._prepare()
+                    if source:
+                        await self._cut_like(source)
                     await _copy(git, source or self.clone, self.git_dir, commits)
                 if self.git_dir.exists():
                     await change_refs(git, self.git_dir, orders)
@@ -151,7 +153,13 @@ class RefStore:
             lenders = [objects / path for path in read_alternates(objects)]
         try:
             make_bare(fresh, sha256=sha256, alternates=lenders)
-            _link_objects(objects, fresh / "objects")
+            try:
+                _link_objects(objects, fresh / "objects")
+            except OSError:
+                # Copies would bring all branches, and could fill the disk.
+                shutil.rmtree(fresh)
+                make_bare(fresh, sha256=sha256, alternates=lenders)
+                head = b""
             project = WorkTree(str(self._top())).project() or ""
             config = (fresh / "config").read_bytes() + f"[hivemesh]\n\tproject = {project}\n".encode()
             replace_file(fresh / "config", config, durable=True)
@@ -161,15 +169,31 @@ class RefStore:
         finally:
             shutil.rmtree(fresh, ignore_errors=True)
 
+    async def _cut_like(self, source: Path) -> None:
+        """End the history of a store that began empty where a task's ``--history`` ended.
+
+        A commit that the store has already keeps its parents, which another ref may need.
+        """
+        boundary = read_plain(source / "shallow", LISTED_BYTES_MAX)
+        if not boundary or self.git_dir == self.clone:
+            return
+        began_empty = (self.git_dir / "HEAD").read_bytes().startswith(b"ref:")
+        if began_empty:
+            absent = await _find_missing(self.context.isolated_git, self.git_dir, boundary)
+            await trio.to_thread.run_sync(self._add_cuts, as_lines(absent))
+
+    def _add_cuts(self, commits: bytes) -> None:
+        known = read_plain(self.git_dir / "shallow", LISTED_BYTES_MAX) or b""
+        if lines := set((known + commits).splitlines(keepends=True)):
+            _write_if_changed(self.git_dir / "shallow", b"".join(sorted(lines)))
+
     def _top(self) -> Path:
         return self.clone.parent if self.clone.name == ".git" else self.clone
 
     def _follow_clone(self) -> None:
         """Note the clone's place and where its history is cut, and tell the clone the store's name."""
         _write_if_changed(self.git_dir / CLONE, bytes(self._top()))
-        cuts = [read_plain(one / "shallow", LISTED_BYTES_MAX) or b"" for one in (self.git_dir, self.clone)]
-        if lines := set(b"".join(cuts).splitlines(keepends=True)):
-            _write_if_changed(self.git_dir / "shallow", b"".join(sorted(lines)))
+        self._add_cuts(read_plain(self.clone / "shallow", LISTED_BYTES_MAX) or b"")
         with suppress(OSError):  # A read-only clone is still found by its path.
             _write_if_changed(self.clone / LINK, self.git_dir.parent.name.encode())
 
@@ -251,20 +275,13 @@ def _write_if_changed(file: Path, content: bytes) -> None:
 
 
 def _link_objects(objects: Path, into: Path) -> None:
-    """Hard-link all objects, or copy them to another disk. Packs come last, since git moves loose objects into them."""
+    """Hard-link all objects. Packs come last, since git moves loose objects into them."""
     for file in objects.glob("[0-9a-f][0-9a-f]/[0-9a-f]*"):
         (into / file.parent.name).mkdir(exist_ok=True)
         with suppress(FileNotFoundError):
-            _link(file, into / file.parent.name / file.name)
+            os.link(file, into / file.parent.name / file.name)
     for file in objects.glob("pack/[!.]*"):
         if file.suffix in (".pack", ".idx"):
-            _link(file, into / "pack" / file.name)
+            os.link(file, into / "pack" / file.name)
             # Packing the history again would take long, and end the sharing.
             (into / "pack" / file.name).with_suffix(".keep").touch()
-
-
-def _link(source: Path, target: Path) -> None:
-    try:
-        os.link(source, target)
-    except OSError:
-        shutil.copyfile(source, target)

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import errno
+import os
 import shutil
 from functools import partial
 from pathlib import Path
@@ -9,6 +11,7 @@ from pathlib import Path
 import pytest
 
 from mesh.base.errors import MeshError
+from node.base.git.bare import cut_history, make_bare
 from node.base.home.paths import find_home
 from node.migrations.refs import take_over_refs
 from node.tasks.state.ref_store import open_store, tidy_stores
@@ -67,6 +70,35 @@ async def test_a_commit_outlives_a_rewrite_a_gc_and_a_move_of_the_clone(tmp_path
     store = store_of(tmp_path, top)
     shutil.rmtree(top)
     git(store, "fsck", "--connectivity-only")
+
+
+async def test_a_store_on_another_mount_gets_only_the_history_that_its_tasks_had(
+    tmp_path: Path, top: Path, monkeypatch: pytest.MonkeyPatch
+):
+    def refuse(*_: object) -> None:
+        raise OSError(errno.EXDEV, "another mount")
+
+    monkeypatch.setattr(os, "link", refuse)
+    context, first, side = make_context(tmp_path), git(top, "rev-parse", "HEAD"), snapshot(top, "side")
+    git(top, "branch", "side", side)
+    store, kept = await open_store(context, top), []
+    for number in "23":
+        git(top, "commit", "-q", "--allow-empty", "-m", number)
+        make_bare(back := tmp_path / number, sha256=False, alternates=[top / ".git/objects"])
+        cut_history(back, [bytes.fromhex(git(top, "rev-parse", "HEAD"))])
+        kept.append(snapshot(top, number))
+        await store.change([f"update {REF}-{number} {kept[-1]}"], back)
+    # A job's commit, and then a task whose history ends at it.
+    base = snapshot(top, "job")
+    await store.change([f"update {REF}-job {base}"])
+    cut_history(back, [bytes.fromhex(base)])
+    await store.change([f"update {REF}-step {base}"], back)
+    assert [commit for commit in (first, side) if commit in objects(store.git_dir)] == []
+    shutil.rmtree(top)
+    await tidy_stores(context)
+    git(store.git_dir, "fsck", "--connectivity-only")
+    assert [git(store.git_dir, "show", f"{commit}:a", f"{commit}:notes") for commit in kept] == ["first\n2", "first\n3"]
+    assert git(store.git_dir, "rev-list", "--count", base) == "2"
 
 
 async def test_refs_and_their_reflogs_move_out_of_the_clone_and_replace_nothing(tmp_path: Path, top: Path):
