@@ -26,6 +26,7 @@ from node.tasks.apply.applied_files import APPLIED_FILES, read_applied
 from node.tasks.apply.apply import Results
 from node.tasks.apply.work_tree import remove_half_written
 from node.tasks.launcher.executor_handle import OWN_FOLDERS, has_executor
+from node.tasks.state.artifact_folder import ARTIFACTS
 from node.tasks.state.context import TaskContext
 from node.tasks.state.lease import UNFETCHED_D_MAX
 from node.tasks.state.ref_store import open_store, tidy_stores
@@ -200,7 +201,9 @@ async def _delete(context: TaskContext, tasks: list[Task], *, keeps_records: boo
         await _delete_applied_ref(context, task)
         discard_taken(context, folder, "evicted")
         emptied = dataclasses.replace(task, result=None, result_bytes=0, output_bytes=0, agent=None, answers=())
-        if task.result and task.result.artifacts:  # The term of their copy begins now, however long the node was down.
+        are_on_worker = task.spec.artifacts and not (folder / ARTIFACTS).exists()
+        if task.result and (task.result.artifacts or are_on_worker):
+            # The term of their copy begins now, however long the node was down.
             left = dataclasses.replace(task.left or NOTHING_LEFT, until_ms=context.now_ms() + KEPT_MS)
             emptied = dataclasses.replace(emptied, left=left)
         if keeps_records and _has_output(context, emptied):

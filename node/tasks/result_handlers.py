@@ -33,6 +33,7 @@ from node.tasks.apply.plan import check_plan, name_some
 from node.tasks.requester.receive_files import Received, confirm_written
 from node.tasks.requester.resume import newest_task
 from node.tasks.service import Tasks
+from node.tasks.state.missing_artifacts import UNMATCHED
 from node.tasks.state.set_aside import copy_json
 from node.tasks.state.start_conditions import ResultCheck
 from node.tasks.state.task import Task
@@ -231,14 +232,14 @@ async def apply_artifacts(tasks: Tasks, call: Call, task: Task, gate: EditGate |
         hint = "use hivemesh apply --artifact in the folder that is to get its files"
         raise Usage("that task was sent without files, so it has no work tree", hint=hint)
     # A person's workspace may have what an agent must not read.
-    may_fetch = (call.agent is None or task.agent_depth > 0) and not call.flag("after_run")
+    may_fetch = call.agent is None or task.agent_depth > 0
     async with results.fetching.hold(task.key):
         try:
             with on_disk():
                 await remove_parts(folder, (_RECEIVED,))
                 (folder / _RECEIVED).mkdir(mode=0o700, parents=True)
                 received, notes = await gather_artifacts(
-                    context, task, patterns, folder / _RECEIVED, may_fetch=may_fetch
+                    context, task, patterns, folder / _RECEIVED, may_fetch=may_fetch, after_run=call.flag("after_run")
                 )
                 fetched_count = len(received.files)
                 async with results.lock:
@@ -268,7 +269,7 @@ async def _write_received(
     received: Received,
 ) -> dict[str, object]:
     context = tasks.context
-    if call.flag("after_run"):
+    if call.flag("after_run") and received.files:
         # Files that git knows came with the changes, merged with what the user has edited meanwhile.
         for path in await tasks.results.files_in_git(task):
             received.files.pop(path, None)
@@ -279,6 +280,8 @@ async def _write_received(
     elif later:
         _refuse_unless_kept(call, f"{_LATER}: {first_few(later, 1)}")
         received.files = {path: file for path, file in received.files.items() if path not in received.newer}
+        # The links to these wait with them. The other links were checked against the patterns already.
+        await trio.to_thread.run_sync(received.drop_stray_links, lambda path: True)
     known = []
     if repository:
         known = [
@@ -320,7 +323,8 @@ async def _write_received(
         "top": str(top),
         "files": [{"path": os.fsdecode(path), "change": "M" if stamp else "A"} for path, stamp in plan.seen.items()],
         "unchanged": unchanged,
-        "left_out": received.left_out,
+        "left_out": sum(cause not in UNMATCHED for cause in received.missing.values()),
+        "missing": [{"path": path or None, "cause": cause} for path, cause in sorted(received.missing.items())],
         "newer": later,
         "older": list(map(os.fsdecode, received.older)),
         **({"kept": kept} if kept else {}),

@@ -20,7 +20,9 @@ NAMED_MAX = 8
 NAME_BYTES_MAX = 256
 """Bytes of a path in a report; a longer one is only counted."""
 PATH_BYTES_MAX = 4_096
-"""Bytes of the path of a fetched file; one with a longer path is left out, and counted."""
+"""Bytes of the path of a fetched file; one with a longer path is named as missing."""
+LINK_BYTES_MAX = 1_023
+"""Bytes of a link's target, which is the limit of macOS."""
 FILES_MAX = 100_000
 """Files that one ``apply --artifact`` fetches; more are refused."""
 CHUNK_BYTES_MAX = 56 * 1024
@@ -131,6 +133,7 @@ class FileStart:
 
     Attributes:
         age_ms: The time since its last write, if that was before the task's start; else 0.
+        link: The target, if it is a symbolic link. No chunk follows then.
     """
 
     path: Annotated[bytes, Size(1, PATH_BYTES_MAX)]
@@ -138,6 +141,15 @@ class FileStart:
     is_executable: bool
     is_newer: bool
     age_ms: _Number = added_later(0)
+    link: Annotated[bytes, Size(0, LINK_BYTES_MAX)] = added_later(b"")
+
+
+@dataclass(frozen=True, slots=True)
+class FileMissing:
+    """A match that is not sent, with a cause from :mod:`node.tasks.state.missing_artifacts`; without a path, all."""
+
+    path: Annotated[bytes, Size(0, NAME_BYTES_MAX)]
+    cause: _Word
 
 
 @dataclass(frozen=True, slots=True)
@@ -163,9 +175,8 @@ class KnownPiece:
 
 @dataclass(frozen=True, slots=True)
 class FilesEnd:
-    """Last reply, with the number of matches that cannot be sent, such as links. With a fault, no file counts."""
+    """Last reply. With a fault, no file counts."""
 
-    left_out: _Number
     fault: Annotated[str, Size(0, 400)] = ""
     deleted: DeletedOutput | None = added_later(None)
 
@@ -193,5 +204,6 @@ OUTPUT_MESSAGES = Registry(
         424: DeletionNotice,
         427: HavePieces,
         428: KnownPiece,
+        429: FileMissing,
     }
 )

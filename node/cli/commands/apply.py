@@ -9,7 +9,7 @@ from collections.abc import Mapping, Sequence
 from contextlib import suppress
 from typing import Any
 
-from mesh.base.errors import Usage
+from mesh.base.errors import OurFault, Usage
 from mesh.base.printable import first_few
 from node.base import replies
 from node.cli.client import NodeError
@@ -145,15 +145,31 @@ def _fetch(console: Console, args: Mapping[str, object], patterns: Sequence[str]
     """Write artifacts. The files that need a question come last, so that a no costs no second transfer."""
     asks = console.asks_person()
     applied = _apply_artifacts(console, {**args, "keep_newer": asks}, patterns)
-    code = console.show(applied, _print_artifacts)
+    console.show(applied, _print_artifacts)
     doubts = []
     if kept := applied.get("kept"):
         doubts.append(f"Yours is newer, and was kept: {some_paths(kept)}.")
     if later := asks and applied.get("newer"):
         doubts.append(f"Written there after this task, so it may be another run's version: {some_paths(later)}.")
     if doubts and console.ask(f"{' '.join(doubts)} {'Take it anyway' if later else 'Replace it'}?"):
-        _print_artifacts(console, _apply_artifacts(console, {**args, "replace": True}, patterns) | {"older": []})
-    return code
+        applied = _apply_artifacts(console, {**args, "replace": True}, patterns)
+        _print_artifacts(console, applied | {"older": []})
+    if not applied.get("missing"):
+        return 0
+    if console.as_json:
+        return 1
+    raise _missing_error(applied)
+
+
+def _missing_error(applied: Mapping[str, Any], fetch_command: str = "") -> OurFault:
+    """Return the error for the artifacts that did not arrive."""
+    from node.tasks.state.missing_artifacts import ALL, describe_missing
+
+    missing = {one["path"] or ALL: one["cause"] for one in applied["missing"]}
+    hint = ""
+    if fetch_command and (ALL in missing or "not_written" in missing.values()):
+        hint = f"to fetch from the worker: {fetch_command}"
+    return OurFault(describe_missing(missing), hint=hint, reason="missing_artifacts")
 
 
 def some_paths(paths: Sequence[str]) -> str:
@@ -166,6 +182,9 @@ def apply_after_run(console: Console, task: replies.Task, patterns: Sequence[str
 
     Returns:
         The answers of ``apply`` for both, or None where there was nothing to do.
+
+    Raises:
+        OurFault: An artifact did not arrive; the others were applied.
     """
     args: replies.ApplyArgs = {"task": task["task"], "yes": console.yes, **folder_argument()}
     result = task["result"] or {}
@@ -175,13 +194,16 @@ def apply_after_run(console: Console, task: replies.Task, patterns: Sequence[str
         if task["result"] is None or result["files_changed"]:
             applied["changes"] = _apply_changes(console, args)
             _note_applied(console, applied["changes"])
-        if result.get("artifacts"):
+        if patterns:
             words += [word for one in patterns for word in ("--artifact", one)]
             applied["artifacts"] = _apply_artifacts(console, {**args, "after_run": True}, patterns)
-            _note_applied(console, applied["artifacts"])
+            if applied["artifacts"]["files"] or not applied["artifacts"]["missing"]:
+                _note_applied(console, applied["artifacts"])
     except NodeError:
         console.note(f"the task is done, but this failed: {shown(shlex.join(words))}")
         raise
+    if patterns and applied["artifacts"]["missing"]:
+        raise _missing_error(applied["artifacts"], shlex.join(words))
     return applied
 
 
@@ -211,16 +233,13 @@ def _print_artifacts(console: Console, found: Any) -> None:
     _warn_of_artifacts(console, found)
     if found["files"]:
         console.text(f"applied: {counted(len(found['files']), 'file')} in {shown(found['top'])}")
-    elif not (found.get("kept") or (found.get("newer") and not found.get("unchanged"))):
+    elif not (found.get("kept") or found.get("missing") or (found.get("newer") and not found.get("unchanged"))):
         console.line("this work tree already has these files")
 
 
 def _warn_of_artifacts(console: Console, found: Mapping[str, Any]) -> None:
     for note in found.get("notes", ()):
         console.warn(shown(note))
-    if count := found.get("left_out"):
-        kinds = "links, .git, unreadable folders and secret files"
-        console.warn(f"left out: {counted(count, 'path')}, since {kinds} are not sent")
     if older := found.get("older"):
         console.warn(f"warning: older than this task, which did not write it: {some_paths(older)}")
     if paths := found.get("foreign"):

@@ -128,7 +128,7 @@ class UnclaimedWork:
             has_changes = False
             if (artifacts := self._context.folder_of(task.key) / ARTIFACTS).is_dir():
                 # First, since the result may have links.
-                await run_sync(partial(shutil.copytree, artifacts, target, dirs_exist_ok=True))
+                await run_sync(partial(shutil.copytree, artifacts, target, symlinks=True, dirs_exist_ok=True))
             if task.terminal is not None and task.spec.tree:
                 with suppress(Refused):  # Without its sandbox, its files are still copied below.
                     async with open_changes(self._context, task) as (result, _):

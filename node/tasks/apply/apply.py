@@ -37,11 +37,11 @@ from node.tasks.apply.ignored_at_home import save_endangered
 from node.tasks.apply.merge import TreeMerge, list_changes
 from node.tasks.apply.new_branch import build_commits, check_branch_name, create_branch, held_back, own_branch
 from node.tasks.apply.plan import NAMED_MAX, MergePlan, runs_later
-from node.tasks.requester.import_result import WAITS, find_renamed, import_result
+from node.tasks.requester.import_result import WAITS, find_renamed, folder_mark, import_result
 from node.tasks.requester.resume import newest_task
 from node.tasks.state.context import TaskContext, TaskLocks
 from node.tasks.state.left_output import pattern_of
-from node.tasks.state.ref_store import find_by_hand, open_store
+from node.tasks.state.ref_store import find_by_hand, locate_store, open_store
 from node.tasks.state.result import DISMISSED, applied_ref_of
 from node.tasks.state.task import REQUESTED, Key, Task
 from node.undo.replaceable import check_replaceable
@@ -211,11 +211,16 @@ class Results:
         task = self._context.store.require(key)
         origin = Path(os.fsdecode(task.origin))
         mark = task.result.origin_mark if task.result else 0
-        if not (cwd or mark) or not task.origin or await self._repository_at(task, origin):
+        if not (cwd or mark) or not task.origin:
+            return task
+        is_occupied = await self._repository_at(task, origin) is not None
+        if is_occupied and mark in (0, folder_mark(origin)):
             return task
         place = await trio.to_thread.run_sync(find_renamed, origin, mark) or cwd
         here = await self._repository_at(task, place) if place else None
-        if here is None or here.repository_id is None or here.repository_id != task.spec.repository:
+        if here is None or not self._is_clone(task, here):
+            return task
+        if is_occupied and folder_mark(here.top) != mark:  # Else the old place has a new clone.
             return task
         moved = dataclasses.replace(task, origin=os.fsencode(here.top))
         await self._context.store.put(moved)
@@ -281,8 +286,8 @@ class Results:
         return [path for path in paths if runs_later(os.fsencode(path), known)]
 
     async def find(self, task: Task, cwd: Path | None) -> Repository:
-        """Return the work tree for a result: the one it came from, or the user's current one if it belongs to the same
-        repository.
+        """Return the work tree for a result: the user's current one if it belongs to any clone of the task's
+        repository, else the one it came from.
 
         Raises:
             Refused: The repository is gone.
@@ -300,7 +305,18 @@ class Results:
                 hint=hint,
             )
         here = None if cwd is None else await self._repository_at(task, cwd)
-        return own if here is None or here.objects != own.objects else here
+        if here is None:
+            return own
+        return here if here.objects == own.objects or self._is_clone(task, here) else own
+
+    def _is_clone(self, task: Task, repository: Repository) -> bool:
+        """Check for a clone of a task's repository. A shallow one has no id, and counts if its store has the result."""
+        if repository.repository_id is not None:
+            return repository.repository_id == task.spec.repository
+        with suppress(MeshError, OSError):
+            store = locate_store(self._context, repository.top)
+            return store.git_dir / "objects" in read_alternates(self.repository_of(task) / "objects")
+        return False
 
     async def _repository_at(self, task: Task, folder: Path) -> Repository | None:
         try:

@@ -1,6 +1,7 @@
 """``apply --artifact``: writes files of a task into the work tree, from its result or from its workspace.
 
-Git does not know these files, so nothing is merged: a file that differs is set aside for ``undo``, and replaced.
+Git does not know these files, so nothing is merged: a file that differs is set aside for ``undo``, and replaced. So
+is a link; nothing is written through one.
 """
 
 from __future__ import annotations
@@ -23,10 +24,12 @@ from node.tasks.apply.plan import name_some, runs_later
 from node.tasks.apply.work_tree import FileChanged, FileStamp, WorkTree, open_for_writing
 from node.tasks.requester.receive_files import Received, receive_files
 from node.tasks.requester.validate import checked_patterns
+from node.tasks.state.artifact_folder import ARTIFACTS, read_missing
 from node.tasks.state.artifact_patterns import from_top, matcher
 from node.tasks.state.builds import is_configured_build
 from node.tasks.state.context import TaskContext
 from node.tasks.state.left_output import deleted_words, folders_of
+from node.tasks.state.missing_artifacts import ALL, UNMATCHED, describe_missing, find_unmatched
 from node.tasks.state.set_aside import keep_only_copies
 from node.tasks.state.task import OUTPUT_ONLY, Task
 from node.tasks.worker.workspace.files import DEPENDENCIES
@@ -58,9 +61,17 @@ class ArtifactPlan:
 
 
 async def gather_artifacts(
-    context: TaskContext, task: Task, typed: Sequence[str], scratch: Path, *, may_fetch: bool
+    context: TaskContext, task: Task, typed: Sequence[str], scratch: Path, *, may_fetch: bool, after_run: bool
 ) -> tuple[Received, list[str]]:
     """Get the files that match patterns, which begin in the task's folder; returns them with notes for the user.
+
+    Args:
+        context: Shared dependencies of the task code.
+        task: Task of this requester.
+        typed: The patterns.
+        scratch: Empty folder for the files that come from the worker.
+        may_fetch: The caller may have files that are not in the result.
+        after_run: For ``run --apply``, which takes only the result.
 
     Raises:
         Usage: A pattern is invalid, or nothing matches.
@@ -69,53 +80,81 @@ async def gather_artifacts(
     if not typed or "" in typed:
         raise Usage("--artifact needs a path or pattern", hint="such as --artifact 'dist/*.whl'")
     patterns, notes = checked_patterns(from_top(typed, task.spec.folder)), []
-    folder = context.folder_of(task.key) / "artifacts"
-    if task.reason == OUTPUT_ONLY:
-        for copy in await run_sync(list_copies, str(context.undo_dir)):
-            if copy.series == context.folder_of(task.key).name:
-                folder = Path(copy.folder, "files")
     try:
         matches, was_asked = matcher(patterns), matcher(from_top(task.spec.artifacts, task.spec.folder))
     except ValueError as error:
         raise Usage(str(error)) from None
-    returned = await run_sync(lambda: list(filter(matches, list_files(folder, lambda path, name: False))))
+    received = await _gather_result(context, task, patterns, scratch / "result")
+    known = [*map(os.fsdecode, received.files), *(received.missing.keys() - {ALL})]
     is_whole = not task.spec.access.as_me  # Its result has only the files that it wrote.
-    missing = [one for one in patterns if not (is_whole and was_asked(one) and any(map(matcher([one]), returned)))]
-    received = Received(deleted=task.left.deleted if task.left and not returned else None)
-    is_on_worker = task.spec.workspace or (task.left and (task.left.tree.largest or task.left.tree.more))
-    if missing and (is_on_worker or not task.final) and may_fetch:
+    wanted = [one for one in patterns if not (is_whole and was_asked(one) and any(map(matcher([one]), known)))]
+    has_output = task.left and (task.left.tree.largest or task.left.tree.more)
+    is_on_worker = task.spec.workspace or has_output or not task.final or ALL in received.missing
+    if wanted and is_on_worker and may_fetch and not after_run:
         try:
-            received = await receive_files(context, task, missing, scratch)
+            received = _combine(received, await receive_files(context, task, wanted, scratch))
         except (Unreachable, Refused) as error:
-            if not returned:
+            if not received.files:
                 raise
             notes.append(f"only the files in the task's result were taken: {error.message}")
-    of_result = {os.fsencode(path): folder / path for path in returned}
-    received.files |= of_result
-    received.newer = [path for path in received.newer if path not in of_result]
-    received.older = {path: at_ms for path, at_ms in received.older.items() if path not in of_result}
-    unmatched = [one for one in missing if not any(map(matcher([one]), map(os.fsdecode, received.files)))]
+            received.missing |= dict.fromkeys(wanted, "not_fetched")
+    received.missing |= await run_sync(received.drop_stray_links, matches)
+    known = [*map(os.fsdecode, received.files), *received.missing]
+    received.missing |= find_unmatched(typed, task.spec.folder, known, only_written=after_run and not is_whole)
     if received.files and not task.final:
         notes.append("warning: the task is still running, so a file may be half written")
     if received.deleted:
         notes.append(f"that task's {deleted_words(received.deleted)}")
-    notes += [f"no file of that task matches {one!r}" for one in unmatched]
-    if not received.files:
-        raise Usage(notes[0], hint=_why_nothing(task, received, may_fetch=may_fetch))
+    has_no_match = not received.files and all(cause in UNMATCHED for cause in received.missing.values())
+    if (has_no_match or (received.deleted and not received.files)) and not after_run:
+        message = notes[0] if notes else describe_missing(received.missing)
+        raise Usage(message, hint=_why_nothing(task, may_fetch=may_fetch))
     return received, notes
 
 
-def _why_nothing(task: Task, received: Received, *, may_fetch: bool) -> str:
+async def _gather_result(context: TaskContext, task: Task, patterns: Sequence[str], scratch: Path) -> Received:
+    """Get the matching artifacts of a task's result; from the worker, if they have stayed there."""
+    own = context.folder_of(task.key)
+    folder, matches = own / ARTIFACTS, matcher(patterns)
+    if task.reason == OUTPUT_ONLY:
+        for copy in await run_sync(list_copies, str(context.undo_dir)):
+            if copy.series == own.name:
+                folder = Path(copy.folder, "files")
+    if task.spec.artifacts and (task.result_bytes or task.reason == OUTPUT_ONLY) and not folder.exists():
+        await run_sync(scratch.mkdir)
+        received = await receive_files(context, task, patterns, scratch, of_result=True)
+        received = Received(received.files, missing=received.missing)
+    else:
+        returned = await run_sync(lambda: list(filter(matches, list_files(folder, lambda path, name: False))))
+        files = {os.fsencode(path): folder / path for path in returned}
+        received = Received(files, missing=await run_sync(read_missing, own))
+    # An unreadable folder or a shortened path may not match, and counts if all patterns of the run are given.
+    if not set(from_top(task.spec.artifacts, task.spec.folder)) <= set(patterns):
+        received.missing = {path: why for path, why in received.missing.items() if path == ALL or matches(path)}
+    if task.left and not received.files:
+        received.deleted = task.left.deleted
+    return received
+
+
+def _combine(result: Received, workspace: Received) -> Received:
+    """Add the artifacts of a result, which go first, to the files from its workspace."""
+    workspace.files |= result.files
+    workspace.newer = [path for path in workspace.newer if path not in result.files]
+    workspace.older = {path: at_ms for path, at_ms in workspace.older.items() if path not in result.files}
+    missing = workspace.missing | result.missing
+    workspace.missing = {
+        path: why for path, why in missing.items() if path != ALL and os.fsencode(path) not in workspace.files
+    }
+    return workspace
+
+
+def _why_nothing(task: Task, *, may_fetch: bool) -> str:
     if not task.final:
         return "it is still running, and may write it later"
     if not (task.spec.workspace or task.left):
         return "it left no such files; to get caches or dependencies, run it again with --artifact"
     if not may_fetch:
         return "an agent gets no files from the workspace of a person's task"
-    if received.left_out and (task.spec.agent or not task.spec.workspace):
-        return "files that look secret stay on the worker, as do links and unreadable folders"
-    if received.left_out:
-        return "links and unreadable folders are not sent; name the files themselves"
     if task.spec.folder:
         return "patterns begin in the folder in which the task was started"
     return f"to see what it left: hivemesh show {task.text_id[:12]}"
@@ -127,7 +166,7 @@ def plan_artifacts(
     """Compare files with the work tree; call it in a thread.
 
     Raises:
-        Refused: Reason ``conflict``, if a link or folder is in the way, or two of the files would be one.
+        Refused: Reason ``conflict``, if a folder or a link to one is in the way, or two of the files would be one.
     """
     names = [os.fsdecode(path) for path in files]
     if not case_sensitive:
@@ -136,11 +175,13 @@ def plan_artifacts(
         raise Refused("two of the files have the same name on this disk", reason="conflict", hint="name only one")
     seen, obstacles = {}, set()
     with WorkTree(top) as tree:
-        for path, source in sorted(files.items()):
+        # Links come last, so that each finds its target.
+        for path in sorted(files, key=lambda path: (files[path].is_symlink(), path)):
+            source = files[path]
             stamp = tree.stamp(path)
             if stamp is None:
                 obstacles.add(tree.obstacle(path, ()))
-            elif not stat.S_ISREG(stamp.mode):
+            elif not (stat.S_ISREG(stamp.mode) or stat.S_ISLNK(stamp.mode)):
                 obstacles.add(path)
             elif _is_same(source, top / os.fsdecode(path), stamp):
                 continue
@@ -156,6 +197,8 @@ def plan_artifacts(
 
 
 def _is_same(source: Path, local: Path, stamp: FileStamp) -> bool:
+    if source.is_symlink() or stat.S_ISLNK(stamp.mode):
+        return source.is_symlink() and stat.S_ISLNK(stamp.mode) and os.readlink(source) == os.readlink(local)
     return not (source.stat().st_mode ^ stamp.mode) & stat.S_IXUSR and filecmp.cmp(source, local, shallow=False)
 
 
@@ -166,6 +209,8 @@ def _is_imported(path: bytes) -> bool:
 
 def _is_foreign(file: Path, own: bytes) -> bool:
     """Check whether a file is machine code of another kind than a program of this machine, which starts as ``own``."""
+    if file.is_symlink():
+        return False
     start = read_start(str(file), _ELF_MACHINE.stop) or b""
     if start.startswith(_ELF):
         return not own.startswith(_ELF) or start[_ELF_MACHINE] != own[_ELF_MACHINE]

@@ -179,12 +179,15 @@ def runs_later(path: bytes, known: Iterable[str] = ()) -> bool:
         path: Path relative to the top of the work tree.
         known: Further files and directories that are run, whatever their names.
     """
-    # A link can replace a whole directory of such files.
+    # A link can replace a whole directory of such files, or one above it.
     text = os.fsdecode(path).casefold() + "/"
-    if any(text.startswith(f"{one.casefold()}/") for one in known):
+    folders = [f"{one.casefold()}/" for one in known]
+    if any(text.startswith(folder) or folder.startswith(text) for folder in folders):
         return True
     below = [text, *(text[at + 1 :] for at, char in enumerate(text[:-1]) if char == "/")]
     name = below[-1].rstrip("/")
+    if any(pattern.startswith(f"{name}/") for pattern in RUNS_LATER):
+        return True
     return any(
         any(part.startswith(pattern) for part in below)
         if pattern.endswith("/")

@@ -33,9 +33,9 @@ from node.base.system.open_at import open_file
 from node.base.system.remove import remove_parts
 from node.tasks.requester.receive_files import receive_artifacts
 from node.tasks.requester.received_objects import check_origin
-from node.tasks.state.artifact_folder import ARTIFACTS, NEW_ARTIFACTS
-from node.tasks.state.artifact_patterns import from_top, matcher
+from node.tasks.state.artifact_folder import ARTIFACTS, NEW_ARTIFACTS, read_missing
 from node.tasks.state.context import TaskContext
+from node.tasks.state.missing_artifacts import ALL, describe_missing, find_unmatched
 from node.tasks.state.ref_store import open_store
 from node.tasks.state.result import (
     COLLECTOR_EMAIL,
@@ -79,32 +79,39 @@ def find_renamed(before: Path, mark: int) -> Path | None:
 
 
 def _walk(folder: Path) -> Iterator[str]:
-    return (os.path.relpath(os.path.join(place, name), folder) for place, _, names in os.walk(folder) for name in names)
+    for place, folders, names in os.walk(folder):
+        links = [name for name in folders if os.path.islink(os.path.join(place, name))]
+        yield from (os.path.relpath(os.path.join(place, name), folder) for name in (*names, *links))
 
 
 def list_files(folder: Path) -> list[str]:
-    """List the files below a directory by relative path, sorted; at most LISTED_MAX."""
+    """List the files and links below a directory by relative path, sorted; at most LISTED_MAX."""
     return sorted(itertools.islice(_walk(folder), LISTED_MAX))
 
 
-def _with_artifacts(folder: Path, task: Task, imported: ImportedResult, report: str) -> ImportedResult:
-    """Count the artifacts that have arrived, and name the patterns without any, unless some are missing."""
+def _with_artifacts(folder: Path, task: Task, imported: ImportedResult) -> ImportedResult:
+    """Count the artifacts that have arrived, and name the missing ones."""
     assert imported.result is not None
-    spec, paths = task.spec, list(_walk(folder / ARTIFACTS))
-    notes = [imported.note] if imported.note else []
-    subject = "no file that this task wrote" if spec.access.as_me else "no file"
-    is_complete = NAMED_LEFT_OUT not in report and (folder / ARTIFACTS).exists()
-    for typed, pattern in zip(spec.artifacts, from_top(spec.artifacts, spec.folder), strict=True):
-        if is_complete and not any(map(matcher([pattern]), paths)):
-            notes.append(f"{subject} matches the artifact {typed!r}")
-    return ImportedResult(dataclasses.replace(imported.result, artifacts=len(paths)), "; ".join(notes))
+    spec, paths, missing = task.spec, list(_walk(folder / ARTIFACTS)), read_missing(folder)
+    if (folder / ARTIFACTS).exists():
+        missing |= find_unmatched(spec.artifacts, spec.folder, [*paths, *missing], only_written=spec.access.as_me)
+    notes = [imported.note, describe_missing(missing)]
+    if ALL in missing:
+        notes.append(_fetch_hint(task))
+    return ImportedResult(dataclasses.replace(imported.result, artifacts=len(paths)), "; ".join(filter(None, notes)))
+
+
+def _fetch_hint(task: Task) -> str:
+    options = " ".join(f"--artifact {shlex.quote(one)}" for one in task.spec.artifacts)
+    return f"to fetch them from the worker: hivemesh apply {task.text_id[:12]} {options}"
 
 
 async def import_with_artifacts(context: TaskContext, task: Task, report: str) -> ImportedResult:
     """Fetch an ended task's artifacts, then import its result; raises as :func:`receive_artifacts`."""
     fault = await receive_artifacts(context, task)
     imported = await import_result(context, task, report)
-    return ImportedResult(imported.result, "; ".join(filter(None, (imported.note, fault))), is_taken=not fault)
+    note = f"no artifact arrived: {fault}; {_fetch_hint(task)}" if fault else ""
+    return ImportedResult(imported.result, "; ".join(filter(None, (imported.note, note))), is_taken=not fault)
 
 
 async def import_result(context: TaskContext, task: Task, report: str = "") -> ImportedResult:
@@ -142,7 +149,7 @@ async def import_result(context: TaskContext, task: Task, report: str = "") -> I
             await remove_parts(context.folder_of(task.key), ("result",), task.inode)
         if not task.spec.artifacts:
             return imported
-        return await run_sync(_with_artifacts, context.folder_of(task.key), task, imported, report)
+        return await run_sync(_with_artifacts, context.folder_of(task.key), task, imported)
     except (MeshError, OSError) as fault:
         reason = fault.message if isinstance(fault, MeshError) else f"{fault.strerror}"
         return ImportedResult(None, f"{WAITS} {context.folder_of(task.key)}: {reason}")

@@ -5,7 +5,6 @@ Of a large file, only the pieces come that its version in the work tree lacks. A
 
 from __future__ import annotations
 
-import errno
 import math
 import os
 from collections.abc import Callable, Sequence
@@ -28,6 +27,7 @@ from node.base.messages.output import (
     PIECES_MAX,
     DeletedOutput,
     FileChunk,
+    FileMissing,
     FilesEnd,
     FileStart,
     HavePieces,
@@ -44,8 +44,10 @@ from node.base.system.free_space import DISK_FREE_BYTES_MIN
 from node.base.system.open_at import open_file
 from node.base.system.remove import remove_parts
 from node.tasks.state.artifact_folder import ARTIFACTS, NEW_ARTIFACTS, finish_artifacts
-from node.tasks.state.artifact_patterns import matcher
+from node.tasks.state.artifact_links import find_stray_links
+from node.tasks.state.artifact_patterns import from_top, matcher
 from node.tasks.state.context import TaskContext
+from node.tasks.state.missing_artifacts import CAUSES, Missing
 from node.tasks.state.task import Task
 
 MESSAGE_S = KEPT_S_MAX + 120.0
@@ -60,10 +62,10 @@ class Received:
     """Files that are ready to be written to a work tree.
 
     Attributes:
-        files: Their private copies, by path in the tree.
+        files: Their private copies, by path in the tree. A link's copy is a link, and must not be followed.
         newer: Those that were written after the task's end.
         older: Those that were written before its start, with that time in ms by this machine's clock.
-        left_out: Number of matches that the worker cannot send, such as links.
+        missing: The matches that did not arrive.
         deleted: The task's files that the worker has deleted.
         patterns: Those for which the worker was asked.
     """
@@ -71,9 +73,18 @@ class Received:
     files: dict[bytes, Path] = field(default_factory=dict)
     newer: list[bytes] = field(default_factory=list)
     older: dict[bytes, int] = field(default_factory=dict)
-    left_out: int = 0
+    missing: Missing = field(default_factory=dict)
     deleted: DeletedOutput | None = None
     patterns: tuple[bytes, ...] = ()
+
+    def drop_stray_links(self, matches: Callable[[str], bool]) -> Missing:
+        """Take out the links that lead to none of the files, and return them. It blocks."""
+        copies = {os.fsdecode(path): copy for path, copy in self.files.items()}
+        links = {path: os.readlink(copy) for path, copy in copies.items() if copy.is_symlink()}
+        stray = find_stray_links(links, copies.keys() - links.keys(), matches)
+        for path in stray:
+            del self.files[os.fsencode(path)]
+        return dict.fromkeys(stray, "link")
 
 
 def check_path(path: bytes, matches: Callable[[str], bool]) -> None:
@@ -84,40 +95,43 @@ def check_path(path: bytes, matches: Callable[[str], bool]) -> None:
 
 
 async def receive_artifacts(context: TaskContext, task: Task) -> str:
-    """Fetch the files of an ended task's ``--artifact`` into its directory, unless that was done; returns a note.
+    """Fetch the files of an ended task's ``--artifact`` into its directory, unless that was done.
+
+    Returns:
+        The reason for which all of them stay on the worker; else an empty text.
 
     Raises:
-        Unreachable, OSError: The link broke, or the disk is full. The next call goes on.
+        Unreachable: The link broke. The next call goes on.
     """
     folder, note = context.folder_of(task.key), ""
     if not task.spec.artifacts or (folder / ARTIFACTS).exists():
         return note
+    matches = matcher(from_top(task.spec.artifacts, task.spec.folder))
     try:
         await remove_parts(folder, (NEW_ARTIFACTS,), task.inode)
         (folder / _ARRIVING).mkdir(mode=0o700, exist_ok=True)
         received = await receive_files(context, task, ["."], folder / _ARRIVING, of_result=True)
-        await trio.to_thread.run_sync(_name_files, folder, received)
+        await trio.to_thread.run_sync(_name_files, folder, received, matches)
     except (Refused, PeerFault) as fault:
-        if fault.reason == "disk_full":
-            raise OSError(errno.ENOSPC, fault.message) from fault
-        note = f"the artifacts did not arrive: {fault.message}"
+        note = fault.message
     except OSError as error:
-        if error.errno in (errno.ENOSPC, errno.EDQUOT):
-            raise
-        note = f"the artifacts cannot be stored here: {error.strerror}"
+        note = f"they cannot be stored here: {error.strerror}"
     await remove_parts(folder, (_ARRIVING, NEW_ARTIFACTS), task.inode)
     return note
 
 
-def _name_files(folder: Path, received: Received) -> None:
+def _name_files(folder: Path, received: Received, matches: Callable[[str], bool]) -> None:
+    received.missing |= received.drop_stray_links(matches)
+    regular = [os.fsdecode(path) for path, copy in received.files.items() if not copy.is_symlink()]
     (folder / NEW_ARTIFACTS).mkdir(mode=0o700)
-    for path, copy in received.files.items():
-        place = folder / NEW_ARTIFACTS / os.fsdecode(path)
-        place.parent.mkdir(parents=True, exist_ok=True)
-        if place.exists():
-            raise Refused("two of them have the same name on this disk", reason="conflict")
-        copy.rename(place)
-    finish_artifacts(folder, map(os.fsdecode, received.files))
+    with opened_user_folder(folder / NEW_ARTIFACTS) as top:
+        for path, copy in received.files.items():
+            # On a disk that ignores case, a link may have the name of another artifact's folder.
+            with inner_place(top, path, make=True) as (at, name):
+                if os.path.lexists(folder / NEW_ARTIFACTS / os.fsdecode(path)):
+                    raise Refused("two of them have the same name on this disk", reason="conflict")
+                os.rename(copy, name, dst_dir_fd=at)
+    finish_artifacts(folder, regular, received.missing)
 
 
 async def receive_files(
@@ -140,34 +154,45 @@ async def receive_files(
         of_result=of_result,
     )
     received, matches, total_bytes = Received(patterns=request.patterns), matcher(patterns), 0
+    count = 0
     async with open_request(
         context.channels, worker, PURPOSE_OUTPUT, OUTPUT_MESSAGES, request, wait_s=math.inf, bulk=True
     ) as conversation:
         conversation.channel.keep()
         while not isinstance(message := await _next(conversation, worker.name), FilesEnd):
+            count += 1
+            if count > FILES_MAX:
+                raise PeerFault("the worker sent too many files; nothing was changed")
+            if isinstance(message, FileMissing) and message.cause in CAUSES:
+                received.missing[os.fsdecode(message.path)] = message.cause
+                continue
             start = expected(FileStart, message)
             check_path(start.path, matches)
-            if start.path in received.files or len(received.files) >= FILES_MAX:
-                raise PeerFault("the worker sent too many files; nothing was changed")
+            if start.path in received.files or b"\0" in start.link:
+                raise PeerFault("the worker sent a file twice, or an invalid link; nothing was changed")
             total_bytes += start.size_bytes
             if of_result and total_bytes > RESULT_BYTES_MAX:
                 raise PeerFault("the worker sent more artifacts than allowed")
             # Each file is written twice: here, and in the work tree.
             if context.free_bytes(folder) < start.size_bytes + total_bytes + DISK_FREE_BYTES_MIN:
                 hint = "free twice their size, or name fewer files"
-                raise Refused("the disk is too full for these files", reason="disk_full", hint=hint)
-            copy = received.files[start.path] = folder / str(len(received.files))
+                raise Refused("this machine's disk is too full for the artifacts", reason="disk_full", hint=hint)
+            # A link never has a file's name, under which the next transfer would read it as a base.
+            copy = received.files[start.path] = folder / (f"link-{count}" if start.link else str(count))
             if start.age_ms:
                 received.older[start.path] = context.now_ms() - start.age_ms
+            if start.is_newer:
+                received.newer.append(start.path)
+            if start.link:
+                copy.unlink(missing_ok=True)
+                copy.symlink_to(os.fsdecode(start.link))
+                continue
             with ExitStack() as stack:
                 base = None
                 if start.size_bytes >= LARGE_FILE_BYTES:
                     # Another person's machine must not learn what the work tree has.
                     base = _open_base(stack, copy, task.origin if worker.mine else b"", start.path)
                 await _receive_file(conversation, worker.name, start, copy, base)
-            if start.is_newer:
-                received.newer.append(start.path)
-    received.left_out = message.left_out
     received.deleted = message.deleted
     return received
 
@@ -177,7 +202,7 @@ async def confirm_written(context: TaskContext, task: Task, received: Received) 
 
     A confirmation that does not arrive only costs the worker a copy.
     """
-    if not (task.final and task.spec.place.is_detached and received.patterns) or received.left_out:
+    if not (task.final and task.spec.place.is_detached and received.patterns) or received.missing:
         return
     request = WantFiles(task.key.task, task.key.attempt, received.patterns, are_written=True)
     with trio.move_on_after(CONFIRM_S), suppress(MeshError):

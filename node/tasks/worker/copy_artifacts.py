@@ -5,75 +5,134 @@ The requester fetches the copies before it takes the result. The tree is untrust
 
 from __future__ import annotations
 
+import errno
 import os
 import re
 import shutil
 import stat
 from collections import Counter
+from contextlib import suppress
 from pathlib import Path
 
+from node.base.git.bare import IDENTITY
 from node.base.git.tree_check import is_git_name
-from node.base.messages.output import FILES_MAX
+from node.base.messages.output import FILES_MAX, LINK_BYTES_MAX
 from node.base.messages.transfer import RESULT_BYTES_MAX
 from node.base.system.files import inner_place, opened_folder, read_plain
 from node.base.system.free_space import DISK_FREE_BYTES_MIN
 from node.base.system.open_at import open_file
 from node.tasks.agent.given_login import FILE_BYTES_MAX, LOGIN_FORMS
-from node.tasks.state.artifact_folder import ARTIFACTS, NEW_ARTIFACTS, finish_artifacts
+from node.tasks.state.artifact_folder import ARTIFACTS, NEW_ARTIFACTS, finish_artifacts, read_missing, record_missing
+from node.tasks.state.artifact_links import find_stray_links
 from node.tasks.state.artifact_patterns import from_top, matcher
 from node.tasks.state.context import TaskContext
+from node.tasks.state.missing_artifacts import ALL, Missing
 from node.tasks.state.task import Task
+from node.tasks.worker.collect_script import RESULT_INDEX
 from node.tasks.worker.job import start_folder
 from node.tasks.worker.listed_paths import holds_text
+from node.tasks.worker.uncollected import tracked_files
 from node.tasks.worker.workspace.output import Found, list_files
 from node.tasks.worker.workspace_parts import READY
 
-_ALL = ["all artifacts"]
 _LITERAL_START = re.compile(r"[\w./ -]*", re.ASCII)
+_WITHOUT_CONTENT = ("link", "special", "git")
+"""The causes for which the tree need not stay."""
+_ERRORS = {errno.ENOSPC: "worker_full", errno.EDQUOT: "worker_full", errno.ENAMETOOLONG: "long_name"}
 
 
-def copy_artifacts(context: TaskContext, task: Task) -> tuple[list[str], str]:
-    """Make the copies, unless that was done; returns the files that could not be copied, and a note. It blocks."""
+def copy_artifacts(context: TaskContext, task: Task) -> bool:
+    """Make the copies and record the missing ones, unless that was done. It blocks.
+
+    Returns:
+        True if the tree has the only copy of an artifact.
+    """
     folder = context.folder_of(task.key)
-    if (folder / ARTIFACTS).exists():
-        return [], ""
-    fresh = folder / NEW_ARTIFACTS
     try:
-        found = _find(folder, task)
-        files = {path: state for path, state in found.items() if not stat.S_ISLNK(state.st_mode)}
-        note = "symbolic links among the artifacts were left out. " if len(files) < len(found) else ""
-        room_bytes = min(RESULT_BYTES_MAX, context.free_bytes(folder) - DISK_FREE_BYTES_MIN)
-        if len(files) > FILES_MAX or sum(state.st_size for state in files.values()) > max(room_bytes, 0):
-            return _ALL, note
-        left_out = set()
-        if context.probe.found.is_seatbelt and not task.spec.access.as_me:
-            left_out = _linked_from_outside(folder / "tree", files)
-        logins = (read_plain(folder / LOGIN_FORMS, FILE_BYTES_MAX) or b"").splitlines()
-        shutil.rmtree(fresh, ignore_errors=True)
-        fresh.mkdir(mode=0o700)
-        with opened_folder(folder / "tree") as top:
-            left_out |= {path for path in files.keys() - left_out if not _copy(top, path, fresh / path, logins)}
-        finish_artifacts(folder, files.keys() - left_out)
-    except (OSError, ValueError):
-        shutil.rmtree(fresh, ignore_errors=True)
-        return _ALL, ""
-    return sorted(left_out), note
+        missing = read_missing(folder) if (folder / ARTIFACTS).exists() else _copy_all(context, task, folder)
+    except (OSError, ValueError) as error:
+        missing = {ALL: _ERRORS.get(getattr(error, "errno", 0), "unreadable")}
+    if ALL in missing:
+        shutil.rmtree(folder / NEW_ARTIFACTS, ignore_errors=True)
+        with suppress(OSError):  # Without copies and a record, the requester hears that they are gone.
+            record_missing(folder, missing)
+    return any(cause not in _WITHOUT_CONTENT for cause in missing.values())
 
 
-def _find(folder: Path, task: Task) -> Found:
-    """List the matches. With ``--as-me`` older files are still in the tree, and stay out."""
-    tree = folder / "tree"
+def _copy_all(context: TaskContext, task: Task, folder: Path) -> Missing:
+    tree, fresh = folder / "tree", folder / NEW_ARTIFACTS
     patterns = from_top(task.spec.artifacts, bytes(start_folder(tree, task.spec.folder).relative_to(tree)))
+    found, missing = _find(folder, task, patterns)
+    files = {path: state for path, state in found.items() if stat.S_ISREG(state.st_mode)}
+    size_bytes = sum(state.st_size for state in files.values())
+    if len(found) + len(missing) > FILES_MAX:
+        return {ALL: "too_many"}
+    if size_bytes > RESULT_BYTES_MAX:
+        return {ALL: "too_large"}
+    if size_bytes > max(context.free_bytes(folder) - DISK_FREE_BYTES_MIN, 0):
+        return {ALL: "worker_full"}
+    if context.probe.found.is_seatbelt and not task.spec.access.as_me:
+        missing |= dict.fromkeys(_linked_from_outside(tree, files), "hard_link")
+    logins = (read_plain(folder / LOGIN_FORMS, FILE_BYTES_MAX) or b"").splitlines()
+    shutil.rmtree(fresh, ignore_errors=True)
+    fresh.mkdir(mode=0o700)
+    with opened_folder(tree) as top:
+        for path in files.keys() - missing.keys():
+            if cause := _copy(top, path, fresh / path, logins):
+                missing[path] = cause
+        links = {path: read_link(top, path) for path in found.keys() - files.keys()}
+    copied = files.keys() - missing.keys()
+    stray = find_stray_links(links, copied, matcher(patterns))
+    for path in links.keys() - stray:
+        (fresh / path).parent.mkdir(parents=True, exist_ok=True)
+        (fresh / path).symlink_to(links[path])
+    if stray:  # A link that git tracks comes with the changes.
+        in_result = tracked_files(folder, task, RESULT_INDEX) or tracked_files(folder, task)
+        missing |= dict.fromkeys(stray.difference(in_result), "link")
+    finish_artifacts(folder, copied, missing)
+    return missing
+
+
+def read_link(top: int, path: str) -> str:
+    """Return the target of a link below an open folder; an absolute one in place of one that is too long to send."""
+    with inner_place(top, os.fsencode(path)) as (at, name):
+        target = os.readlink(name, dir_fd=at)
+    return os.fsdecode(target) if len(target) <= LINK_BYTES_MAX else "/"
+
+
+def _find(folder: Path, task: Task, patterns: list[str]) -> tuple[Found, Missing]:
+    """List the matching files and links, and the other matches.
+
+    With ``--as-me`` older files are still in the tree, and stay out.
+    """
+    tree, matches = folder / "tree", matcher(patterns)
     starts = tuple("" if one == "." else _LITERAL_START.findall(one)[0] for one in patterns)
+    found: Found = {}
+    missing: Missing = {}
 
     def is_skipped(path: str, name: str) -> bool:
-        may_match = path.startswith(starts) or any(start.startswith(f"{path}/") for start in starts)
-        return not may_match or is_git_name(os.fsencode(name))
+        if is_git_name(os.fsencode(name)):
+            is_sent = path == ".git" or os.path.lexists(tree / path / IDENTITY)
+            if matches(path) and not is_sent:
+                missing[path] = "git"
+            return True
+        return not (path.startswith(starts) or any(start.startswith(f"{path}/") for start in starts))
 
-    matches = matcher(patterns)
     since_ns = (folder / READY).stat().st_mtime_ns if task.spec.access.as_me and (folder / READY).exists() else 0
-    found = list_files(tree, is_skipped)
-    return {path: state for path, state in found.items() if state.st_ctime_ns > since_ns and matches(path)}
+    for path, state in list_files(tree, is_skipped, with_special=True).items():
+        if state.st_ctime_ns <= since_ns:
+            continue
+        if stat.S_ISDIR(state.st_mode):
+            may_hide = any("**" in one or one.count("/") > path.count("/") for one in patterns)
+            if may_hide or matches(path):
+                missing[path] = "unreadable"
+        elif not matches(path):
+            continue
+        elif stat.S_ISREG(state.st_mode) or stat.S_ISLNK(state.st_mode):
+            found[path] = state
+        else:
+            missing[path] = "special"
+    return found, missing
 
 
 def _linked_from_outside(tree: Path, files: Found) -> set[str]:
@@ -83,18 +142,18 @@ def _linked_from_outside(tree: Path, files: Found) -> set[str]:
     return {path for path, state in linked.items() if in_tree.get(state.st_ino) != state.st_nlink}
 
 
-def _copy(top: int, path: str, copy: Path, logins: list[bytes]) -> bool:
-    """Copy a file, unless it cannot be read or holds the agent's login."""
+def _copy(top: int, path: str, copy: Path, logins: list[bytes]) -> str:
+    """Copy a file; returns the cause if it cannot be read or holds the agent's login."""
     try:
         with inner_place(top, os.fsencode(path)) as (at, name):
             if logins and holds_text(open_file(at, os.fsdecode(name)), logins):
-                return False
+                return "login"
             handle = open_file(at, os.fsdecode(name))
     except OSError:
-        return False
+        return "unreadable"
     with open(handle, "rb") as source:
         copy.parent.mkdir(parents=True, exist_ok=True)
         with copy.open("xb") as target:
             os.fchmod(target.fileno(), 0o700 if os.fstat(handle).st_mode & stat.S_IXUSR else 0o600)
             shutil.copyfileobj(source, target, 1 << 20)
-    return True
+    return ""

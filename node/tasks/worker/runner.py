@@ -560,11 +560,10 @@ class TaskRunner:
 
     async def _keep_work(self, task: Task, *, collected: bool) -> str:
         """Copy the artifacts, and keep the tree if something will not come back; returns a note."""
-        left_out: list[str] = []
-        note = ""
+        has_artifacts = False
         if collected and task.spec.artifacts:
-            left_out, note = await trio.to_thread.run_sync(copy_artifacts, self._context, task)
-        return keep_uncollected(self._context, task, collected=collected, left_out=left_out) + note
+            has_artifacts = await trio.to_thread.run_sync(copy_artifacts, self._context, task)
+        return keep_uncollected(self._context, task, collected=collected, has_artifacts=has_artifacts)
 
     async def _environment_notes(self, task: Task, exit_: ExitStatus, of_workspace: str) -> str:
         """Tell what the sandbox and the toolchains did to a task; a machine's first task also hears that a sandbox is

@@ -57,14 +57,14 @@ _LIST_S = 60.0  # A task's .gitignore may be a pipe.
 _log = logging.getLogger(__name__)
 
 
-def keep_uncollected(context: TaskContext, task: Task, *, collected: bool, left_out: Collection[str] = ()) -> str:
+def keep_uncollected(context: TaskContext, task: Task, *, collected: bool, has_artifacts: bool = False) -> str:
     """Keep the work of a task if its result is missing or incomplete.
 
     Args:
         context: Shared dependencies of the task code.
         task: A task whose command ran, before its directories are deleted.
         collected: Whether there is a result file.
-        left_out: The artifacts that could not be copied.
+        has_artifacts: Whether the tree has artifacts that could not be copied. The requester names them.
 
     Returns:
         A note for the user, or an empty string if everything was collected.
@@ -72,12 +72,13 @@ def keep_uncollected(context: TaskContext, task: Task, *, collected: bool, left_
     with context.opened(task) as at:
         if at < 0:
             return ""
-        names = [*_left_out(at), *left_out]
-        if (
+        names = _left_out(at)
+        is_whole = (
             collected
             and not names
             and _is_complete(read_file(at, "result", HEAD_BYTES_MAX), len(task.spec.tree or 40 * "0"))
-        ):
+        )
+        if is_whole and not has_artifacts:
             return ""
         try:
             os.close(open_file(at, MARK, os.O_WRONLY | os.O_CREAT))
@@ -90,6 +91,8 @@ def keep_uncollected(context: TaskContext, task: Task, *, collected: bool, left_
         else "its changes could not be collected"
     )
     place = f" in {context.folder_of(task.key)}" if context.is_mine(task.key.requester) else ""
+    if is_whole:
+        return f"the task's files stay on the machine that ran it{place} for {UNFETCHED_D_MAX} days. "
     return f"{lost}; its files and commits stay on the machine that ran it{place} for {UNFETCHED_D_MAX} days. "
 
 

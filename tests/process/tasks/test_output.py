@@ -88,7 +88,8 @@ def test_the_guards_of_apply_hold_for_fetched_files(project: Project, tmp_path: 
     assert "in the way" in project.paste(laptop, said, "apply", "--yes-executes", code=5).err
     out.unlink()
     project.paste(laptop, said, "apply", "--artifact", "../../x", code=2)
-    assert json.loads(project.paste(laptop, said, "apply", "--yes-executes", "--json").out)["left_out"] == 2
+    applied = json.loads(project.paste(laptop, said, "apply", "--yes-executes", "--json", code=1).out)
+    assert (applied["left_out"], [one["cause"] for one in applied["missing"]]) == (2, ["git", "link"])
     assert sorted(one.name for one in out.iterdir()) == ["Makefile", "n"]
     assert (out / "n").read_text().split() == [str(number) for number in range(1, 100_000)]
     assert (out / "n").stat().st_mode & 0o100
@@ -101,6 +102,19 @@ def test_run_applies_changes_and_artifacts_only_after_success(project: Project):
     done = project.run(script, *options)
     assert (done.out, "left on" in done.err) == ("x", False)
     assert [(project.top / name).read_text() for name in ("out/model.pt", "new.txt")] == ["x", "new\n"]
+
+
+def test_links_arrive_with_their_artifacts_and_a_missing_artifact_fails_the_run(project: Project):
+    options, library = ("--apply", "--artifact", "out"), project.top / "out/libx.so"
+    build = "mkdir -p out; echo {0} >out/libx.so.{0}; ln -sf libx.so.{0} out/libx.so"
+    project.run(build.format(1), *options)
+    said = project.run(f"{build.format(2)}; ln -s /etc/passwd out/users", *options, code=125).err
+    assert said.splitlines()[-1].startswith("hivemesh: out/users did not arrive: a link ")
+    assert (library.readlink().name, library.read_text()) == ("libx.so.2", "2\n")
+    assert not (project.top / "out/users").is_symlink()
+    project.laptop.run("undo", project.laptop.ask("undo", "--all")[0]["id"], cwd=project.top)
+    assert library.readlink().name == "libx.so.1"
+    assert "no file matches the artifact 'out'" in project.run("true", *options, code=125).err
 
 
 def test_a_lost_model_cache_is_named_with_a_fix_that_keeps_it(project: Project):

@@ -379,7 +379,7 @@ def _task_arguments(work: replies.TaskArgs, arguments: argparse.Namespace, conso
 def _end_and_apply(task: replies.Task, console: Console, patterns: list[str]) -> int:
     from node.cli.commands.apply import apply_after_run
 
-    if task["state"] != "done" or not task["tree"] or task.get("missing_output_bytes"):
+    if task["state"] != "done" or not (task["tree"] or patterns) or task.get("missing_output_bytes"):
         if task["result"] and any(task["result"].values()):
             console.note("nothing was applied")
         return end({**task, "applied": None}, console, tree=True)

@@ -33,7 +33,12 @@ Found = dict[str, os.stat_result]
 
 
 def list_files(
-    top: Path, is_skipped: Callable[[str, str], bool], known: Container[str] = (), *, without_tools: bool = False
+    top: Path,
+    is_skipped: Callable[[str, str], bool],
+    known: Container[str] = (),
+    *,
+    without_tools: bool = False,
+    with_special: bool = False,
 ) -> Found:
     """List the files and links below a folder, by relative path; nothing if it is missing or no real folder.
 
@@ -44,6 +49,7 @@ def list_files(
         is_skipped: Gets path and name of each file and folder.
         known: Paths that are skipped without asking.
         without_tools: Skip the folders that are a tool's own.
+        with_special: List sockets, pipes and devices too.
     """
 
     def walk(at: int, prefix: str, in_cargo: bool = False) -> Iterator[tuple[str, os.stat_result]]:
@@ -68,7 +74,7 @@ def list_files(
                 ):
                     with opened_inner(at, name) as inner:
                         yield from walk(inner, f"{path}/", in_cargo)
-                elif stat.S_IFMT(found.st_mode) in (stat.S_IFREG, stat.S_IFLNK, stat.S_IFDIR):
+                elif with_special or stat.S_IFMT(found.st_mode) in (stat.S_IFREG, stat.S_IFLNK, stat.S_IFDIR):
                     yield path, found
 
     if top.is_symlink() or not top.is_dir():
@@ -107,19 +113,24 @@ def find_output(tree: Path, sent: Container[str], within: set[str] | None = None
     return list_files(tree, is_skipped, sent, without_tools=True)
 
 
-def find_matches(tree: Path, patterns: Sequence[str], sent: Container[str]) -> Found:
-    """List the unsent files that match patterns from the top of a tree; in dependencies only if one names them."""
+def find_matches(tree: Path, patterns: Sequence[str], sent: Container[str], whole: Container[str] = ()) -> Found:
+    """List the unsent files that match patterns from the top of a tree.
+
+    Dependencies are searched only for a pattern that names them, or is among ``whole``.
+    """
     found: Found = {}
     by_spared = defaultdict[frozenset[str], list[str]](list)
     for one in patterns:
-        by_spared[frozenset(DEPENDENCIES).difference(one.split("/")[:-1])].append(one)
+        unnamed = frozenset(DEPENDENCIES).difference(one.split("/")[:-1])
+        by_spared[frozenset() if one in whole else unnamed].append(one)
     for spared, some in by_spared.items():
 
         def is_skipped(path: str, name: str, spared: frozenset[str] = spared) -> bool:
             return name in spared or path == ".git"
 
         matches = matcher(some)
-        found |= {path: one for path, one in list_files(tree, is_skipped, sent).items() if matches(path)}
+        listed = list_files(tree, is_skipped, sent, with_special=True)
+        found |= {path: one for path, one in listed.items() if matches(path)}
     return found
 
 

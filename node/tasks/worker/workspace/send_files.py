@@ -24,11 +24,13 @@ from node.base.git.tree_check import is_git_name
 from node.base.messages.output import (
     CHUNK_BYTES_MAX,
     FILES_MAX,
+    NAME_BYTES_MAX,
     OUTPUT_MESSAGES,
     PATH_BYTES_MAX,
     PIECES_MAX,
     DeletedOutput,
     FileChunk,
+    FileMissing,
     FilesEnd,
     FileStart,
     HavePieces,
@@ -39,10 +41,14 @@ from node.base.peers.channels import Conversation, expected
 from node.base.pieces import LARGE_FILE_BYTES, cut, piece_id
 from node.base.system.files import inner_place, opened_folder
 from node.base.system.open_at import open_file
-from node.tasks.state.artifact_folder import ARTIFACTS
+from node.tasks.state.artifact_folder import ARTIFACTS, read_missing
+from node.tasks.state.artifact_links import find_stray_links
+from node.tasks.state.artifact_patterns import from_top, matcher
 from node.tasks.state.context import TaskContext
 from node.tasks.state.left_output import deleted_words
+from node.tasks.state.missing_artifacts import ALL, Missing
 from node.tasks.state.task import WORKED, Key, Task
+from node.tasks.worker.copy_artifacts import read_link
 from node.tasks.worker.listed_paths import find_states
 from node.tasks.worker.place import is_persons_command
 from node.tasks.worker.uncollected import is_kept, tracked_files
@@ -79,62 +85,85 @@ class FileSender:
         try:
             end = await self._send_all(conversation, request)
         except Refused as refused:
-            end = FilesEnd(0, truncate(refused.message, 400))
+            end = FilesEnd(truncate(refused.message, 400))
         except OSError as error:
-            end = FilesEnd(0, f"its files cannot be read: {error.strerror}")
+            end = FilesEnd(f"its files cannot be read: {error.strerror}")
         except ValueError:
-            end = FilesEnd(0, "a pattern is invalid")
+            end = FilesEnd("a pattern is invalid")
         await conversation.send(end)
 
     async def _send_all(self, conversation: Conversation, request: WantFiles) -> FilesEnd:
         """Send the files, and return the last reply."""
         context = self.context
         task = context.store.get(Key(WORKED, conversation.channel.peer, TaskId(request.task), request.attempt))
+        patterns = list(map(os.fsdecode, request.patterns))
         if task is not None and request.of_result:
-            return await self._send_artifacts(conversation, task)
+            return await self._send_artifacts(conversation, task, patterns)
         if not context.is_mine(conversation.channel.peer):
             raise Refused("files of a workspace are only for machines of the same owner", reason="no_result")
         name = workspace_name(context.folder_of(task.key)) if task else ""
         is_running = task and request.while_running and task.state == "running" and is_persons_command(context, task)
-        if task is None or not (is_running or (task.final and (name or task.spec.agent or task.left))):
+        has_files = task and (name or task.spec.agent or task.left or is_kept(context.folder_of(task.key)))
+        if task is None or not (is_running or (task.final and has_files)):
             raise Refused(
                 "it knows no workspace of that task; see hivemesh undo there, or task list --unclaimed",
                 reason="no_result",
             )
         await self.workspaces.wait_at_rest(name)
         with ExitStack() as stack:
-            found = await run_sync(self._find, stack, task, name, list(map(os.fsdecode, request.patterns)))
+            found = await run_sync(self._find, stack, task, name, patterns)
             if request.are_written:
                 if name:
                     await run_sync(note_fetched, place_of(context, name), task.text_id, list(map(os.fsdecode, found)))
-                return FilesEnd(0)
+                return FilesEnd()
             if len(found) > FILES_MAX:
                 raise Refused(f"more than {FILES_MAX} files match; name fewer", reason="too_large")
             deleted = task.left.deleted if task.left else None
             if deleted and name:
                 _refuse_later_versions(deleted, found)
-            # Without mounts of its own, a sandbox could make a hard link to a file that it may not read.
-            trusts_links = task.spec.access.as_me or not context.probe.found.is_seatbelt
-            left_out = 0
-            shared = set() if trusts_links else await run_sync(self._shared_in_copies, task, name)
+            missing = await run_sync(self._find_withheld, task, name, patterns, found)
             for path, (top, listed, is_newer) in sorted(found.items()):
-                is_own = trusts_links or listed.st_nlink == 1 or listed.st_ino in shared
-                is_plain = stat.S_ISREG(listed.st_mode) and is_own
-                if (task.spec.agent or not name) and is_secret_name(os.path.basename(os.fsdecode(path))):
-                    left_out += 1
-                elif is_plain and len(path) <= PATH_BYTES_MAX and not any(map(is_git_name, path.split(b"/"))):
+                if os.fsdecode(path) not in missing:
                     await _send_file(conversation, top, path, listed, task, is_newer)
-                else:
-                    left_out += 1
-            return FilesEnd(left_out, deleted=deleted)
+            await _send_missing(conversation, missing)
+            return FilesEnd(deleted=deleted)
 
-    async def _send_artifacts(self, conversation: Conversation, task: Task) -> FilesEnd:
-        folder = self.context.folder_of(task.key) / ARTIFACTS
-        if found := await run_sync(list_files, folder, lambda path, name: False):
-            with opened_folder(folder) as top:
-                for path, listed in sorted(found.items()):
-                    await _send_file(conversation, top, os.fsencode(path), listed, task, False)
-        return FilesEnd(0)
+    async def _send_artifacts(self, conversation: Conversation, task: Task, patterns: list[str]) -> FilesEnd:
+        """Send the matching copies, and name all that are missing."""
+        folder, matches = self.context.folder_of(task.key), matcher(patterns)
+        missing = await run_sync(read_missing, folder)
+        if found := await run_sync(list_files, folder / ARTIFACTS, lambda path, name: False):
+            with opened_folder(folder / ARTIFACTS) as top:
+                for path in sorted(filter(matches, found)):
+                    await _send_file(conversation, top, os.fsencode(path), found[path], task, False)
+        elif not (missing or (folder / ARTIFACTS).exists()):
+            missing = {ALL: "gone"}
+        await _send_missing(conversation, missing)
+        return FilesEnd()
+
+    def _find_withheld(self, task: Task, name: str, patterns: list[str], found: Found) -> Missing:
+        """Return the matches in a workspace that must not or cannot be sent."""
+        # Without mounts of its own, a sandbox could make a hard link to a file that it may not read.
+        trusts_links = task.spec.access.as_me or not self.context.probe.found.is_seatbelt
+        shared = set() if trusts_links else self._shared_in_copies(task, name)
+        missing, links, files = {}, {}, set()
+        for raw, (top, listed, _) in found.items():
+            path = os.fsdecode(raw)
+            if (task.spec.agent or not name) and is_secret_name(os.path.basename(path)):
+                missing[path] = "secret"
+            elif any(map(is_git_name, raw.split(b"/"))):
+                missing[path] = "git"
+            elif len(raw) > PATH_BYTES_MAX:
+                missing[path] = "long_name"
+            elif stat.S_ISLNK(listed.st_mode):
+                links[path] = read_link(top, path)
+            elif not stat.S_ISREG(listed.st_mode):
+                missing[path] = "unreadable" if stat.S_ISDIR(listed.st_mode) else "special"
+            elif trusts_links or listed.st_nlink == 1 or listed.st_ino in shared:
+                files.add(path)
+            else:
+                missing[path] = "hard_link"
+        return missing | dict.fromkeys(find_stray_links(links, files, matcher(patterns)), "link")
 
     def _shared_in_copies(self, task: Task, name: str) -> set[int]:
         """Return the inodes in the copies of a task's files whose other links, if any, were made by the store."""
@@ -148,8 +177,10 @@ class FileSender:
     def _find(self, stack: ExitStack, task: Task, name: str, patterns: list[str]) -> Found:
         """Find the matches. Of several versions, the one nearest to the task counts."""
         found: Found = {}
+        # Artifacts that could not be copied come as they would have with the result.
+        whole = from_top(task.spec.artifacts, task.spec.folder) if is_kept(self.context.folder_of(task.key)) else ()
         for tree, sent in self.trees(task, name):
-            matches = find_matches(tree, patterns, sent.union(self.context.settings.carry))
+            matches = find_matches(tree, patterns, sent.union(self.context.settings.carry), whole)
             if new := [path for path in matches if os.fsencode(path) not in found]:
                 top = stack.enter_context(opened_folder(tree))  # The next task may rename it.
                 # A later task may have written the same content again.
@@ -183,6 +214,10 @@ class FileSender:
         return [*trees, (place / "tree", sent_paths(place)), (in_use / "tree", sent_paths(in_use / WORKSPACE))]
 
 
+async def _send_missing(conversation: Conversation, missing: Missing) -> None:
+    await conversation.send(*(FileMissing(os.fsencode(path)[:NAME_BYTES_MAX], why) for path, why in missing.items()))
+
+
 def _refuse_later_versions(deleted: DeletedOutput, files: Found) -> None:
     """Refuse to send a later task's file in place of one that was deleted."""
     named = {file.path for file in deleted.paths.largest}
@@ -210,6 +245,10 @@ def _age_if_older_ms(file: os.stat_result, task: Task) -> int:
 async def _send_file(
     conversation: Conversation, top: int, path: bytes, listed: os.stat_result, task: Task, is_newer: bool
 ) -> None:
+    if stat.S_ISLNK(listed.st_mode):
+        target = os.fsencode(read_link(top, os.fsdecode(path)))
+        await conversation.send(FileStart(path, 0, False, is_newer, _age_if_older_ms(listed, task), target))
+        return
     changed = Refused(f"a task is writing {escaped_exactly(os.fsdecode(path))}; try again after it", reason="moved")
     with inner_place(top, path) as (at, name), os.fdopen(open_file(at, os.fsdecode(name)), "rb") as file:
         if not os.path.samestat(listed, os.fstat(file.fileno())):

@@ -21,12 +21,14 @@ from node.base.system.free_space import DISK_FREE_BYTES_MIN
 from node.tasks.agent.given_login import LOGIN_FORMS
 from node.tasks.gc import DAY_MS, sweep_old
 from node.tasks.requester.import_result import import_result
-from node.tasks.requester.receive_files import receive_artifacts, receive_files
+from node.tasks.requester.receive_files import receive_files
 from node.tasks.requester.request import RunRequest
+from node.tasks.result_handlers import apply_artifacts
 from node.tasks.service import Tasks
 from node.tasks.state.result import result_json
 from node.tasks.state.task import WORKED, Task
 from tests.integration.node.base.git.test_unpack import BLOB, COMMIT, TREE, commit_of, line, object_id, pack_of
+from tests.support.fakes.desk import call, refused
 from tests.support.fakes.launched import real_sandbox
 from tests.support.fakes.machines import Fleet, Machine
 from tests.support.fakes.overlays import until
@@ -237,18 +239,31 @@ async def test_a_file_restored_to_an_earlier_version_is_returned(tmp_path: Path)
         )
 
 
-async def test_artifacts_wait_for_room_and_do_not_fill_the_disk(tmp_path: Path):
+async def test_artifacts_that_do_not_fit_stay_on_the_worker_until_they_are_fetched(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+):
     async with pair(tmp_path) as p:
-        over = await p.run("head -c 2000000 /dev/zero > zeros", artifacts=("zeros",), tree=False)
-        folder = p.asks.context.folder_of(over.key) / "artifacts"
-        shutil.rmtree(folder)
+
+        async def fetch(task: Task, pattern: str, **args: object) -> object:
+            applying = call("apply", artifacts=[pattern], yes_executes=True, **args)
+            return (await apply_artifacts(p.asks, applying, task))["missing"]
+
         p.laptop.free_bytes = DISK_FREE_BYTES_MIN + 1_000_000
-        with pytest.raises(OSError, match="too full"):
-            await receive_artifacts(p.asks.context, over)
-        assert not folder.exists()
-        p.laptop.free_bytes = DISK_FREE_BYTES_MIN + 5_000_000
-        assert await receive_artifacts(p.asks.context, over) == ""
-        assert (folder / "zeros").read_bytes() == bytes(2_000_000)
+        script = "mkdir out; head -c 2000000 /dev/zero >out/zeros; echo 1 >out/small; echo new >b.txt; exit 3"
+        over = await p.run(script, artifacts=("out",))
+        assert (over.exit_code, over.result.files_changed, over.result.artifacts) == (3, 1, 0)
+        assert "disk is too full" in over.detail
+        with refused("disk_full"):
+            await fetch(over, "out", after_run=True)
+        assert (await fetch(over, "out/small"), os.listdir(p.shop / "out")) == ([], ["small"])
+        p.laptop.free_bytes = 10**12
+        assert (await fetch(over, "out"), (p.shop / "out/zeros").read_bytes()) == ([], bytes(2_000_000))
+        assert not p.works.task(over.text_id).fetched_ms
+
+        monkeypatch.setattr("node.tasks.worker.copy_artifacts.RESULT_BYTES_MAX", 1)
+        over = await p.run("mkdir -p out/node_modules; echo 2 >out/node_modules/a", artifacts=("out",))
+        assert await fetch(over, "out", after_run=True) == [{"path": None, "cause": "too_large"}]
+        assert (await fetch(over, "out"), (p.shop / "out/node_modules/a").read_text()) == ([], "2\n")
 
 
 async def test_an_artifact_with_the_login_stays_and_is_named_and_dependencies_come(tmp_path: Path):
@@ -257,7 +272,8 @@ async def test_an_artifact_with_the_login_stays_and_is_named_and_dependencies_co
         script = f"mkdir -p out/node_modules; echo 1 >out/node_modules/a; {leak}"
         over = await p.run(script, artifacts=("out",), tree=False)
         assert p.asks.json(over)["result"]["artifacts"] == ["out/node_modules/a"]
-        assert "out/env; its files and commits stay on the machine that ran it" in over.detail
+        assert "the task's files stay on the machine that ran it" in over.detail
+        assert over.detail.endswith("out/env did not arrive: it holds the agent's login")
 
 
 async def test_another_persons_machine_gets_its_artifacts_and_no_other_files(
@@ -295,12 +311,13 @@ async def test_artifacts_are_stored_as_plain_files_in_the_task_directory(tmp_pat
             tree=False,
         )
         assert over.result is not None
-        assert (over.result.artifacts, over.result.tip) == (2, "")
-        assert over.detail == "symbolic links among the artifacts were left out. no file matches the artifact 'x*'"
+        assert (over.result.artifacts, over.result.tip) == (3, "")
+        assert over.detail.startswith("out/link did not arrive: a link ")
+        assert over.detail.endswith("; no file matches the artifact 'x*'")
         shown = p.asks.json(over)
-        assert result_json(over.result, ["out/a b", "out/deep/c"]) == shown["result"]
+        assert result_json(over.result, ["out/a b", "out/deep/c", "out/loop"]) == shown["result"]
         folder = Path(str(shown["artifacts_in"]))
-        assert list_files(folder) == ["out", "out/a b", "out/deep", "out/deep/c"]
+        assert list_files(folder) == ["out", "out/a b", "out/deep", "out/deep/c", "out/loop"]
         assert (folder / "out" / "deep" / "c").read_bytes() == b"1\r\n"
 
 

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import os
 from pathlib import Path
 
 import pytest
@@ -9,6 +10,7 @@ import pytest
 from mesh.base.errors import PeerFault, Refused
 from node.tasks.apply.artifacts import plan_artifacts
 from node.tasks.requester.receive_files import check_path
+from node.tasks.state.artifact_links import find_stray_links
 from node.tasks.state.artifact_patterns import matcher
 
 
@@ -31,3 +33,44 @@ def test_installed_code_and_programs_for_another_processor_are_named(tmp_path: P
     files = {b"out/app": program, b".venv/a.pth": text, b"text": text}
     plan = plan_artifacts(tmp_path, files, (), case_sensitive=True)
     assert (b"text" in plan.seen, plan.later, plan.foreign) == (False, (b".venv/a.pth",), (b"out/app",))
+
+
+FILES = ("out/lib.so.2", "out/v2/app", "src/made.c")
+GOOD = {
+    "out/lib.so": "lib.so.1",
+    "out/lib.so.1": "./lib.so.2",
+    "out/current": "v2/",
+    "out/bin/app": "../current/app",
+    "out/app": "bin/app",
+    "out/v2/all": "..",
+    "out/source": "../src/made.c",
+}
+
+
+@pytest.mark.parametrize(
+    "stray",
+    [
+        {},
+        {"out/a": "/out/lib.so.2"},
+        {"out/a": "../../out/lib.so.2"},
+        {"out/a": "..", "out/b": "a/out/lib.so.2"},
+        {"out/a": "../src"},
+        {"out/a": "../.env"},
+        {"out/a": "absent"},
+        {"out/a": "b", "out/b": "a"},
+        {"out/a": "lib.so.2/"},
+        {"out/a": "current/../lib.so.2"},
+        {"out/a": "home/../lib.so.2"},
+        {f"out/{number}": str(number + 1) for number in range(5_000)},
+    ],
+)
+def test_only_links_that_end_at_another_artifact_arrive(stray: dict[str, str]):
+    assert find_stray_links(stray | GOOD, FILES, matcher(["out", "src/*.c"])) == set(stray)
+
+
+def test_the_system_follows_the_accepted_links_to_artifacts(tmp_path: Path):
+    for path in (*FILES, *GOOD):
+        (tmp_path / path).parent.mkdir(parents=True, exist_ok=True)
+        (tmp_path / path).symlink_to(GOOD[path]) if path in GOOD else (tmp_path / path).touch()
+    ends = {os.path.relpath((tmp_path / path).resolve(strict=True), tmp_path.resolve()) for path in GOOD}
+    assert ends == {*FILES, "out", "out/v2"}

@@ -2,23 +2,24 @@
 
 from __future__ import annotations
 
+import os
 from dataclasses import replace
 from pathlib import Path
-from types import SimpleNamespace
 from typing import Any
 
 import pytest
 import trio
 
 from mesh.base.errors import PeerFault, Usage
-from node.base.messages.output import OUTPUT_MESSAGES, FileChunk, FilesEnd, FileStart, KnownPiece
+from node.base.messages.output import OUTPUT_MESSAGES, FileChunk, FileMissing, FilesEnd, FileStart, KnownPiece
 from node.base.messages.workspace import WorkspaceSpec
 from node.base.operations.caller import CallingAgent
 from node.hooks.gate.compiled import compile_rules
 from node.tasks.agent.denials import compile_carried
 from node.tasks.requester import receive_files as receiving
-from node.tasks.requester.receive_files import receive_files
+from node.tasks.requester.receive_files import Received, receive_artifacts, receive_files
 from node.tasks.result_handlers import EditGate, apply_artifacts
+from node.tasks.state.artifact_folder import read_missing
 from node.undo.store import list_copies
 from tests.support.fakes.desk import AGENT, SPEC, Desk, call, open_desk, refused
 from tests.support.fakes.recorded_calls import Project, texts
@@ -29,8 +30,12 @@ def file(path: str, *, is_newer: bool = False, age_ms: int = 0) -> list[object]:
     return [FileStart(path.encode(), 3, False, is_newer, age_ms), FileChunk(b"new")]
 
 
+def link(path: str, target: str) -> FileStart:
+    return FileStart(path.encode(), 0, False, False, link=target.encode())
+
+
 def send(desk: Desk, *messages: object) -> list[object]:
-    return desk.reply(desk.mini, *map(OUTPUT_MESSAGES.encode, (*messages, FilesEnd(0))))
+    return desk.reply(desk.mini, *map(OUTPUT_MESSAGES.encode, (*messages, FilesEnd())))
 
 
 async def fetch(desk: Desk, top: Path, agent: CallingAgent | None = None, **args: object) -> Any:
@@ -55,6 +60,8 @@ async def test_a_worker_sends_only_the_files_that_were_asked_for_and_that_fit(tm
             2 * file("out/a"),
             [*file("out/a"), *file("out/b"), *file("out/c")],
             [file("out/a")[0], FileChunk(b"more than announced")],
+            [link("out/a", "b\0")],
+            [FileMissing(b"out/a", "no such cause")],
         ):
             with pytest.raises(PeerFault):
                 await receive(*messages)
@@ -72,7 +79,8 @@ async def test_fetched_files_need_a_yes_where_they_may_do_harm_and_what_they_rep
         for messages, reason in (
             (file(".bashrc"), "runs_later"),
             (file("lib/site-packages/a.py"), "runs_later"),
-            (file("link"), "conflict"),
+            (file("link/a"), "conflict"),
+            ([*file("a/workflows/ci.yml"), link(".github", "a")], "runs_later"),
             (file("build/CMakeCache.txt"), "needs_yes"),
             (file("out", is_newer=True), "needs_yes"),
             (file("out", age_ms=3_600_000), "needs_yes"),
@@ -124,7 +132,7 @@ async def test_another_persons_machine_cannot_test_for_the_content_of_a_file_her
     monkeypatch.setattr(receiving, "LARGE_FILE_BYTES", 1)
     monkeypatch.setattr(receiving.Conversation, "send", ignore)
     write(tmp_path, {"shop/out": "old"})
-    messages = [file("out")[0], KnownPiece(receiving.piece_id(b"old")), FilesEnd(0)]
+    messages = [file("out")[0], KnownPiece(receiving.piece_id(b"old")), FilesEnd()]
     async with open_desk(tmp_path) as desk:
         for machine in (desk.mini, desk.bens):
             desk.reply(machine, *map(OUTPUT_MESSAGES.encode, messages))
@@ -166,10 +174,51 @@ async def test_no_more_of_a_file_is_stored_than_was_announced(tmp_path):
         assert "too much" not in texts(desk.folder(task)).values()
 
 
-def test_an_artifact_does_not_replace_another_with_the_same_name_on_this_disk(tmp_path):
+async def test_only_a_link_to_another_artifact_is_stored_whatever_the_worker_sends(tmp_path):
+    async with open_desk(tmp_path) as desk:
+        task = await desk.add(spec={"artifacts": ("out",)})
+        stray = [link("out/key", "../../key"), link("out/up", ".."), link("out/dir", str(tmp_path))]
+        send(desk, *stray, *file("out/dir/a"), link("out/good", "dir/a"), *file("out/b"), link("out/c", "b"))
+        assert await receive_artifacts(desk.context, task) == ""
+        stored = desk.folder(task) / "artifacts/out"
+        assert (sorted(os.listdir(stored)), os.readlink(stored / "c")) == (["b", "c", "dir"], "b")
+        assert read_missing(desk.folder(task)) == dict.fromkeys(("out/key", "out/up", "out/dir", "out/good"), "link")
+        assert not (tmp_path / "a").exists()
+
+
+async def test_a_link_from_a_broken_transfer_is_not_read_as_the_start_of_a_file(tmp_path, monkeypatch):
+    async def ignore(*_: object) -> None:
+        await trio.lowlevel.checkpoint()
+
+    monkeypatch.setattr(receiving, "LARGE_FILE_BYTES", 1)
+    monkeypatch.setattr(receiving.Conversation, "send", ignore)
+    write(tmp_path, {"key": "old"})
+    async with open_desk(tmp_path) as desk:
+        task = await desk.add()
+        send(desk, link("out", str(tmp_path / "key")))
+        await receive_files(desk.context, task, ["out"], desk.folder(task))
+        send(desk, file("out")[0], KnownPiece(receiving.piece_id(b"old")))
+        with pytest.raises(PeerFault):
+            await receive_files(desk.context, task, ["out"], desk.folder(task))
+
+
+async def test_a_file_and_a_link_replace_each_other_and_nothing_is_written_through_a_link(tmp_path):
+    write(tmp_path, {"outside": "private", "shop/was_file": "mine"})
+    (top := tmp_path / "shop").joinpath("was_link").symlink_to("../outside")
+    async with open_desk(tmp_path) as desk:
+        send(desk, link("was_file", "was_link"), *file("was_link"), link("stray", "../outside"))
+        assert (await fetch(desk, top))["missing"] == [{"path": "stray", "cause": "link"}]
+        assert (os.readlink(top / "was_file"), (top / "was_file").read_text()) == ("was_link", "new")
+        assert ((tmp_path / "outside").read_text(), (top / "stray").is_symlink()) == ("private", False)
+        [copy] = list_copies(str(desk.context.undo_dir))
+        assert sorted(copy.files) == ["was_file", "was_link"]
+
+
+def test_an_artifact_does_not_replace_another_with_the_same_name_on_this_disk(tmp_path, monkeypatch):
     """Two spellings of a path stand for a disk that ignores case."""
+    monkeypatch.setattr(receiving.os.path, "lexists", lambda path: os.path.exists(str(path).replace("/A", "/a")))
     write(tmp_path, {"1": "first", "2": "second"})
-    received = SimpleNamespace(files={b"out/a": tmp_path / "1", b"out/./a": tmp_path / "2"})
+    received = Received({b"out/a": tmp_path / "1", b"out/A": tmp_path / "2"})
     with refused("conflict"):
-        receiving._name_files(tmp_path, received)
+        receiving._name_files(tmp_path, received, lambda path: True)
     assert sorted(texts(tmp_path).values()) == ["first", "second"]

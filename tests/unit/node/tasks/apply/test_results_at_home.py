@@ -22,6 +22,7 @@ from node.tasks.apply import change
 from node.tasks.apply.chain import Chain, join
 from node.tasks.apply.new_branch import create_branch
 from node.tasks.apply.work_tree import remove_half_written
+from node.tasks.requester.import_result import folder_mark
 from node.tasks.result_handlers import apply_change
 from node.tasks.state.result import TaskResult
 from node.tasks.state.task import Task, TerminalState
@@ -164,6 +165,27 @@ async def test_a_result_never_goes_into_another_repository(tmp_path):
         home.top.rename(tmp_path / "moved")
         with refused("no_repository"):
             await home.apply(cwd=str(other))
+
+
+async def test_a_result_goes_into_the_clone_in_which_apply_is_typed(tmp_path):
+    async with with_result(tmp_path, {"a": "by the task"}) as home:
+        repository = await find_repository(home.desk.context.own_git, home.top)
+        spec = {"tree": home.task.spec.tree, "repository": repository.repository_id}
+        result = replace(home.task.result, origin_mark=folder_mark(home.top))
+        home.task = await home.desk.add(spec=spec, origin=bytes(home.top), result=result)
+        make_bare(home.desk.folder(home.task) / "back", sha256=False, alternates=[home.top / ".git/objects"])
+        git(tmp_path, "clone", "-q", "--no-local", "shop", "second")
+        await home.apply(cwd=str(tmp_path / "second"))
+        assert [(top / "a").read_text() for top in (home.top, tmp_path / "second")] == ["first\n", "by the task"]
+        await home.apply(undo=True, cwd=str(home.top))
+        assert (tmp_path / "second/a").read_text() == "first\n"
+
+        (tmp_path / "elsewhere").mkdir()
+        moved = home.top.rename(tmp_path / "elsewhere/moved")
+        git(tmp_path, "clone", "-q", "--no-local", "second", "shop")
+        await home.apply(cwd=str(moved))
+        assert [(top / "a").read_text() for top in (home.top, moved)] == ["first\n", "by the task"]
+        assert home.desk.stored(home.task).origin == bytes(moved)
 
 
 async def test_a_branch_has_only_the_tasks_own_changes_and_replaces_nothing(tmp_path):

@@ -61,7 +61,7 @@ def test_a_header_passes_no_option_to_git():
 async def test_a_result_that_has_arrived_only_in_part_does_not_count_as_taken(tmp_path):
     async with open_desk(tmp_path) as desk:
         task = await desk.add("running", spec={"artifacts": ("out",)})
-        desk.reply(desk.mini, OUTPUT_MESSAGES.encode(FilesEnd(0, "they cannot be read")))
+        desk.reply(desk.mini, OUTPUT_MESSAGES.encode(FilesEnd("they cannot be read")))
         assert not (await import_with_artifacts(desk.context, task, "")).is_taken
         report = TaskReport(task.key.task, 1, STATES.index("done"), 0, "", "", 1, 2, 0, (), result_bytes=9)
         with desk.context.opened(task) as at, pytest.raises(PeerFault, match="whole result"):
@@ -133,7 +133,7 @@ async def test_a_worker_is_not_told_that_its_result_is_taken_while_artifacts_are
                 for message in (ResultChunk(0, result), report):
                     await incoming.channel.send(TASK_MESSAGES.encode(message))
             else:
-                await incoming.channel.send(OUTPUT_MESSAGES.encode(FilesEnd(0, "they cannot be read")))
+                await incoming.channel.send(OUTPUT_MESSAGES.encode(FilesEnd("they cannot be read")))
 
         desk.laptop.fleet.network.join(desk.mini.node).take = take
         await tracker._track(task.key)

@@ -13,7 +13,7 @@ import trio
 import trio.testing
 
 from node.tasks.agent.given_login import LOGIN_FORMS
-from node.tasks.state.artifact_folder import ARTIFACTS
+from node.tasks.state.artifact_folder import ARTIFACTS, read_missing
 from node.tasks.worker import copy_artifacts, left_files
 from node.tasks.worker.uncollected import is_kept
 from node.undo.store import list_copies
@@ -160,10 +160,33 @@ async def test_no_artifact_has_the_login_or_lies_behind_a_link(worker: Worker):
     await worker.run(task, command)
     assert files_in(worker.folder(task) / ARTIFACTS) == {"good.bin": "good"}
     assert (worker.folder(task) / "tree/leak.bin").exists(), "what does not come back stays"
+    assert read_missing(worker.folder(task)) == {"leak.bin": "login", "link.bin": "link", "hard.bin": "hard_link"}
 
 
-def test_artifacts_beyond_the_limit_are_not_copied(worker: Worker, monkeypatch: pytest.MonkeyPatch):
-    monkeypatch.setattr(copy_artifacts, "RESULT_BYTES_MAX", 3)
+@pytest.mark.parametrize(
+    ("limit", "value", "cause"),
+    [
+        ("RESULT_BYTES_MAX", 3, "too_large"),
+        ("FILES_MAX", 0, "too_many"),
+        ("DISK_FREE_BYTES_MIN", 1 << 62, "worker_full"),
+    ],
+)
+def test_artifacts_beyond_the_limit_are_not_copied(
+    worker: Worker, monkeypatch: pytest.MonkeyPatch, limit: str, value: int, cause: str
+):
+    monkeypatch.setattr(copy_artifacts, limit, value)
     task = worker.task(artifacts=("out/*",))
     write(worker.folder(task), WORK)
-    assert copy_artifacts.copy_artifacts(worker.context, task)[0] == ["all artifacts"]
+    assert copy_artifacts.copy_artifacts(worker.context, task), "the tree stays"
+    assert (read_missing(worker.folder(task)), (worker.folder(task) / ARTIFACTS).exists()) == ({"": cause}, False)
+
+
+def test_each_artifact_that_is_not_copied_has_its_cause(worker: Worker, monkeypatch: pytest.MonkeyPatch):
+    monkeypatch.setattr("node.tasks.worker.workspace.output.DEPTH_MAX", 1)
+    task = worker.task(artifacts=(".",))
+    folder = worker.folder(task)
+    write(folder / "tree", {".git/config": "", "out/.git/config": "", "out/good": ""})
+    os.mkfifo(folder / "tree/out/pipe")
+    (folder / "tree/out/deep").mkdir()
+    assert copy_artifacts.copy_artifacts(worker.context, task)
+    assert read_missing(folder) == {"out/.git": "git", "out/pipe": "special", "out/deep": "unreadable"}
