@@ -208,10 +208,15 @@ def apply_after_run(console: Console, task: replies.Task, patterns: Sequence[str
 
 
 def _note_applied(console: Console, found: Mapping[str, Any]) -> None:
-    if not console.as_json:
-        list_files(console, found)
-        _print_losses(console, found)
-        _warn_of_artifacts(console, found)
+    """Name the losses of ``run --apply``. Only ``-v`` lists the written files, which the command at home would not."""
+    if console.as_json:
+        return
+    if not console.verbose:
+        found = {**found, "files": []}
+    list_files(console, found)
+    _print_losses(console, found)
+    _warn_of_artifacts(console, found)
+    if console.verbose:
         console.note(f"applied: {counted(len(found['files']), 'file')} in {shown(found['top'])}")
 
 

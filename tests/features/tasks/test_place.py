@@ -194,7 +194,7 @@ def test_an_environment_that_git_does_not_ignore_stays_here_and_never_comes_back
     before = (top / "new/env/pyvenv.cfg").read_text()
     ran = fleet.sh(top, "ls new; mkdir new/env; echo 1 | tee src/app.py >new/env/pyvenv.cfg", "--auto-setup --apply")
     assert ran.out.startswith("notes\n")
-    assert "ignored, and" not in ran.err
+    assert ran.err == ""
     assert [(top / name).read_text() for name in ("src/app.py", "new/env/pyvenv.cfg")] == ["1\n", before]
     assert fleet.sh(top, "ls new").out == "env\nnotes\n"
 

@@ -170,6 +170,7 @@ def test_the_tree_travels_as_it_is_and_stays_as_it_was(fleet: Fleet) -> None:
         fleet.laptop,
         "mini",
         "cat a.txt new.txt; ls -A; cat sub/../.gitignore; mkdir sub; rm a.txt; touch made",
+        "-v",
         cwd=folder,
     )
     assert ran.out.startswith("changed\nuntracked\n")
