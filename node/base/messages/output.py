@@ -39,11 +39,15 @@ _Word = Annotated[str, Size(0, 32)]
 
 @dataclass(frozen=True, slots=True)
 class LeftPath:
-    """A file, or with a slash at its end a folder, with the number and size of the files that are meant."""
+    """A file, or with a slash at its end a folder, with the number and size of the files that are meant.
+
+    With ``is_build``, a build can make all of them again, so an ordinary run does not name them.
+    """
 
     path: Annotated[bytes, Size(1, NAME_BYTES_MAX)]
     files: _Number
     size_bytes: _Number
+    is_build: bool = added_later(False)
 
 
 @dataclass(frozen=True, slots=True)

@@ -100,7 +100,7 @@ class OutputPath(TypedDict, total=False):
 class OutputPaths(TypedDict, total=False):
     """A summary of files that a task wrote on the worker."""
 
-    paths: Annotated[list[OutputPath], "The eight largest paths."]
+    paths: Annotated[list[OutputPath], "The eight largest paths, builds last."]
     more: Annotated[int, "The number of other paths."]
 
 
@@ -133,7 +133,7 @@ class Differences(TypedDict, total=False):
     more: Annotated[int, "The number of other differences."]
     complete: Annotated[bool, "False if the worker did not list the files of its workspace."]
     packages: Annotated[list[PackageDifference] | None, "The packages that differ. Null if none were compared."]
-    older_builds: Annotated[list[str], "Build output that is newer here or in another workspace."]
+    older_builds: Annotated[list[str], "The builds of which the run had an older one than your last."]
 
 
 class SavedOutput(TypedDict):

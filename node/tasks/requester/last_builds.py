@@ -7,7 +7,7 @@ from __future__ import annotations
 
 import os
 import re
-from collections.abc import Collection, Iterator
+from collections.abc import Collection, Iterator, Mapping
 from contextlib import suppress
 from dataclasses import dataclass, field, replace
 from functools import partial
@@ -31,12 +31,14 @@ from node.tasks.requester.agent_limits import workspace_caller
 from node.tasks.requester.extra_files import git_for
 from node.tasks.requester.request import Draft
 from node.tasks.requester.told_notes import Told
-from node.tasks.state.builds import build_of, last_writes
+from node.tasks.requester.whole_folder import FOREIGN
+from node.tasks.state.builds import build_of, is_marked, last_writes
 from node.tasks.state.clone_tables import get_last_builds, put_last_builds
 from node.tasks.state.context import TaskContext
 from node.tasks.state.last_builds import CODE_BITS, LastBuilds, WorkTreeState
 from node.tasks.state.left_output import folders_of, parents
 from node.tasks.state.task import Task
+from node.undo.build_output import is_program
 
 DIFF_BYTES_MAX = 512 << 10
 """Size of git's list of the files in which two commits differ, about 3,000; beyond it, they count as unrelated."""
@@ -100,8 +102,11 @@ async def _read_work_tree(context: TaskContext, draft: Draft, snapshot: Snapshot
     modified_ns = await run_sync(_modification_times, top, changes) if changes else {}
     files = [*(draft.whole.files if draft.whole and written_ns else ()), *draft.request.agreed_paths]
     sent = written_ns.keys() & {*files, *folders_of(files)}
+    left_out = draft.whole.left_out if draft.whole else {}
+    unsent = written_ns.keys() - sent
+    native = await run_sync(_find_native, top, unsent, left_out) if unsent else []
     dated = [(modified_ns[path], change) for path, change in changes.items()]
-    return WorkTreeState(head, head_sources, dated, last_move, written_ns, sent)
+    return WorkTreeState(head, head_sources, dated, last_move, written_ns, sent, native)
 
 
 def _find_builds(top: Path, ignored: Collection[str]) -> list[str]:
@@ -115,6 +120,17 @@ def _find_builds(top: Path, ignored: Collection[str]) -> list[str]:
             paths.update(f"{folder}/{name}" for name in os.listdir(top / folder))
     builds = {build_of(path, tracked) for path in paths} - {""}
     return sorted(builds, key=lambda path: (path.count("/"), path))
+
+
+def _find_native(top: Path, builds: Collection[str], left_out: Mapping[str, str]) -> list[str]:
+    """Choose those builds that no answer could send to a worker with another system. It blocks."""
+    native = []
+    for path in builds:
+        place = str(top / path)
+        with suppress(OSError):
+            if left_out.get(f"{path}/") == FOREIGN or is_marked(place) or is_program(place, os.lstat(place).st_mode):
+                native.append(path)
+    return native
 
 
 async def _hash_changes(context: TaskContext, repository: Path, old: str, new: str) -> dict[str, int]:

@@ -158,6 +158,9 @@ class RunNotes:
             return result
         if task.left and self._is_once(task):
             result |= left_json(left_without_builds(task.left), task.spec.folder)
+            live_tasks = {copy["id"]: copy["task"] for copy in shown["output_set_aside"]}
+            for copy in result["output_set_aside"]:
+                copy["task"] = live_tasks[copy["id"]]
         _offer_single_files(task, result["left"] or {})
         # The end of a cancelled run of a watch is not printed, so nothing may count as told.
         told = Told() if task.state == "cancelled" else self._told(task)

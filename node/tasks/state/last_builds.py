@@ -55,6 +55,7 @@ class WorkTreeState:
         last_move: Names the last switch, reset or stash; empty if that was long ago, and None if it was not read.
         written_ns: Time of the last write to each of its builds.
         sent: The builds that the run gets.
+        native: Those of the others that are machine code, or work only where they were made.
     """
 
     head: str
@@ -63,6 +64,7 @@ class WorkTreeState:
     last_move: str | None = None
     written_ns: Mapping[str, int] = field(default_factory=dict)
     sent: Collection[str] = ()
+    native: Collection[str] = ()
 
     def sources(self, until_ns: int | None = None) -> int:
         """Hash the files; with a time, later changes count as not made."""
@@ -124,7 +126,8 @@ class LastBuilds:
             if build.written_ns is None:  # At the first look, only its time can tell.
                 is_written = written_ns // 1_000_000 > build.cutoff
             build.written_ns, build.is_sent = written_ns, path in home.sent
-            if _counts_as_built(build, sources, is_written=is_written, has_moved=has_moved):
+            is_native = path in home.native
+            if _counts_as_built(build, sources, is_written=is_written, has_moved=has_moved, is_native=is_native):
                 build.cutoff, build.worker = serial, ""
             if not (written_ns or build.is_reported):
                 del self.builds[path]
@@ -154,13 +157,13 @@ class LastBuilds:
             build.worker, build.sources, build.head_sources = task.worker.hex(), sources, self.head_sources
 
 
-def _counts_as_built(build: LastBuild, sources: int, *, is_written: bool, has_moved: bool) -> bool:
+def _counts_as_built(build: LastBuild, sources: int, *, is_written: bool, has_moved: bool, is_native: bool) -> bool:
     """Decide whether the copy at home takes the place of the last build, given the present sources."""
     is_current = bool(build.worker) and build.sources == sources
     fits_home = _is_same_code(build.home_sources, sources)
     if is_written:
         # A program for another system cannot travel, and the worker's was made from the same sources.
-        return not (is_current and fits_home and build.written_ns and not build.is_sent)
+        return not (is_current and fits_home and is_native)
     if is_current or not build.written_ns:
         return False
     # After a move, git restore or an editor's undo, a build at home may find nothing to do, and so leave no trace.

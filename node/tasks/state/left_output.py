@@ -44,20 +44,20 @@ def group_files(sizes: Mapping[str, int], shared: Container[str], built: Contain
     found = []
     for name, paths in groups.items():
         size_bytes = min(sum(sizes[path] for path in paths), COUNT_MAX)
-        found.append(LeftPath(os.fsencode(name), len(paths), size_bytes))
+        found.append(LeftPath(os.fsencode(name), len(paths), size_bytes, all(path in built for path in paths)))
     return sorted(found, key=lambda one: (-one.size_bytes, one.path))
 
 
 def bounded(groups: list[LeftPath]) -> LeftPaths:
     """Take the first groups that fit into a report, builds last, and count the others."""
-    ordered = groups
+    ordered = sorted(groups, key=lambda group: group.is_build)
     named = [one for one in ordered if len(one.path) <= NAME_BYTES_MAX][:NAMED_MAX]
     return LeftPaths(tuple(named), len(groups) - len(named))
 
 
 def without_builds(paths: LeftPaths) -> LeftPaths:
     """Leave the builds out of a summary. They stand last, so after one of them all that is only counted is a build."""
-    others = paths.largest
+    others = tuple(group for group in paths.largest if not group.is_build)
     return paths if len(others) == len(paths.largest) else LeftPaths(others)
 
 

@@ -155,7 +155,7 @@ def test_a_limit_also_needs_a_yes_while_the_node_is_down(tmp_path: Path) -> None
 def test_a_lowered_budget_frees_caches_at_once_and_doctor_names_a_fix_that_works(fleet: Fleet) -> None:
     laptop, mini = fleet.nodes
     top = project(laptop, "lowered")
-    laptop.run("run", "mini", "--warm", "--", "sh", "-c", "mkdir dist; seq 3000000 > dist/model", cwd=top)
+    laptop.run("run", "mini", "--warm", "--", "sh", "-c", "mkdir dist; seq 3000000 > dist/model.pt", cwd=top)
     until("it is put back", lambda: workspaces(mini, "lowered"))
     assert mini.ask("config", "set", "disk.bytes_max", "15MB", "--yes")["applied"]
     until(

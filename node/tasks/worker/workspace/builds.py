@@ -10,6 +10,7 @@ from __future__ import annotations
 import os
 import re
 from collections.abc import Collection, Container, Iterable
+from pathlib import Path
 from posixpath import dirname, join
 
 from node.base.config.sandbox_paths import is_below
@@ -120,10 +121,10 @@ def _drop(tree: KeptTree, build: str, sent: set[str], detached: set[str]) -> Non
         if any(path.endswith(_RECORD) and _is_record_of(path, package) for path in of_package):
             changed += [path for path in of_package if path.endswith(OF_TYPESCRIPT)]
 
-    def stays(top: object, path: str) -> bool:
+    def stays(top: Path, path: str) -> bool:
         if path in detached or is_data(path) or "/.next/cache/" in f"/{path}":
             return True
-        return read_start(f"{top}/{path}", len(_DATABASE_START)) == _DATABASE_START
+        return not (top / path).is_symlink() and read_start(str(top / path), len(_DATABASE_START)) == _DATABASE_START
 
     drop_changes(own, {path for path in changed if not stays(own / CHANGED, path)}, {})
     paths = [path for path in paths if not stays(tree.path, path)]

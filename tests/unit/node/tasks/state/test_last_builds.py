@@ -20,6 +20,7 @@ EDIT, OTHER_EDIT, EDITED_TEST = (20, 1 << 64 | 1), (20, 2 << 64 | 2), (20, 4 << 
 """Changes that were made after the build at home."""
 HOME = WorkTreeState("head", 0, (), "first move", {"dist": 10}, {"dist"})
 EDITED = replace(HOME, changes=[EDIT])
+NATIVE = replace(HOME, written_ns={"dist": 30}, sent=(), native={"dist"})
 
 
 @dataclass
@@ -56,8 +57,9 @@ class Requester:
         pytest.param(replace(HOME, changes=[EDITED_TEST]), False, id="git restore beside a new test"),
         pytest.param(replace(EDITED, written_ns={"dist": 30}), False, id="a build at home"),
         pytest.param(replace(EDITED, written_ns={}), False, id="a clean at home"),
-        pytest.param(replace(EDITED, written_ns={"dist": 30}, sent=()), True, id="the same build, which stays here"),
-        pytest.param(replace(HOME, changes=[OTHER_EDIT], written_ns={"dist": 30}, sent=()), False, id="another one"),
+        pytest.param(replace(EDITED, written_ns={"dist": 30}, sent=()), False, id="one that is kept here"),
+        pytest.param(replace(NATIVE, changes=[EDIT]), True, id="the same program for another system"),
+        pytest.param(replace(NATIVE, changes=[OTHER_EDIT]), False, id="another program for another system"),
     ],
 )
 def test_a_workers_build_lasts_until_home_counts_as_having_built(later: WorkTreeState, is_kept: bool):
