@@ -113,10 +113,13 @@ class RunNotes:
             self.memory.forget(task)
         if unsent is not None:
             self.memory.start_of(task.key).unsent = unsent
-        # A file that is missing by nobody's choice may be the only sign of a skipped test, so each run names it.
-        if all(row.why in BY_RULE for row in task.not_sent):
-            return [note for note in (*notes, *not_sent_notes(task)) if self.is_due(task, note)]
-        return [*(note for note in notes if self.is_due(task, note)), *not_sent_notes(task)]
+        due = [note for note in notes if self.is_due(task, note)]
+        # The line may be the only sign of a skipped test. So it is left out only for unchanged files that a rule keeps.
+        is_by_rule = all(row.why in BY_RULE for row in task.not_sent)
+        if is_by_rule and not self._told(task).is_new((task.not_sent, repr(unsent))):
+            self.memory.start_of(task.key).owes_not_sent = True
+            return due
+        return [*due, *not_sent_notes(task)]
 
     def is_due(self, task: Task, note: str) -> bool:
         """Check whether a note is to be shown now; if not, it is kept for the case that the task fails."""
@@ -169,8 +172,9 @@ class RunNotes:
         is_first_failure = has_failed and told.is_new(("failed", task.spec.argv))
         notes = list(start.held_back) if is_first_failure else []
         is_brief = self.call.flag("once")
-        if is_brief and "cwd" not in self.call.args:  # This caller has not seen the start.
-            notes = list(dict.fromkeys([*notes, *not_sent_notes(task)]))
+        has_seen_start = "cwd" in self.call.args
+        if is_brief and (not has_seen_start or (has_failed and start.owes_not_sent)):
+            notes += not_sent_notes(task)
         if differences is not None:
             if start.not_in_folder is not None:
                 differences = [one for one in differences if is_news_in_folder(one, start.not_in_folder)]

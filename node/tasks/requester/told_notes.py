@@ -52,11 +52,13 @@ class Start:
         unsent: The ignored files that it did not get; None if they were not listed.
         held_back: Its notes that were told before, and come again if it fails.
         not_in_folder: If it got its folder as it is, the reason for each path that was left out.
+        owes_not_sent: The line about its unsent files was told before, and comes again if it fails.
     """
 
     unsent: Files | None = None
     held_back: list[str] = field(default_factory=list)
     not_in_folder: Mapping[str, str] | None = None
+    owes_not_sent: bool = False
 
 
 class ToldNotes:

@@ -101,9 +101,9 @@ def test_a_declined_file_is_named_once_and_a_failure_names_only_its_cause(fleet:
     line, last = "not sent: local.cfg (as you chose)\n", "hivemesh: failed on mini with exit code 1"
     assert [fleet.sh(top).err for _ in range(2)] == [line, ""]
     script = "echo reading local.cfg if present; echo password >~/.netrc; false"
-    said = [fleet.sh(top, script, code=1).err for _ in range(2)]
-    assert said[1] == f"note: deleted as a login: ~/.netrc.\n{last}\n"
-    assert said[0] == line + said[1]
+    assert fleet.sh(top, script, code=1).err == f"{line}note: deleted as a login: ~/.netrc.\n{last}\n"
+    write(top, {"local.cfg": "22"})
+    assert fleet.sh(top).err == line
     assert f"{last}: local.cfg was not sent" in fleet.sh(top, "cat local.cfg", code=1).err.splitlines()[-1]
 
 
