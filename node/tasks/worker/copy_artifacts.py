@@ -16,7 +16,7 @@ from pathlib import Path
 
 from node.base.git.bare import IDENTITY
 from node.base.git.tree_check import is_git_name
-from node.base.messages.output import FILES_MAX, LINK_BYTES_MAX
+from node.base.messages.output import FILES_MAX
 from node.base.messages.transfer import RESULT_BYTES_MAX
 from node.base.system.files import inner_place, opened_folder, read_plain
 from node.base.system.free_space import DISK_FREE_BYTES_MIN
@@ -32,7 +32,7 @@ from node.tasks.worker.collect_script import RESULT_INDEX
 from node.tasks.worker.job import start_folder
 from node.tasks.worker.listed_paths import holds_text
 from node.tasks.worker.uncollected import tracked_files
-from node.tasks.worker.workspace.output import Found, list_files
+from node.tasks.worker.workspace.output import Found, list_files, read_link
 from node.tasks.worker.workspace_parts import READY
 
 _LITERAL_START = re.compile(r"[\w./ -]*", re.ASCII)
@@ -91,13 +91,6 @@ def _copy_all(context: TaskContext, task: Task, folder: Path) -> Missing:
         missing |= dict.fromkeys(stray.difference(in_result), "link")
     finish_artifacts(folder, copied, missing)
     return missing
-
-
-def read_link(top: int, path: str) -> str:
-    """Return the target of a link below an open folder; an absolute one in place of one that is too long to send."""
-    with inner_place(top, os.fsencode(path)) as (at, name):
-        target = os.readlink(name, dir_fd=at)
-    return os.fsdecode(target) if len(target) <= LINK_BYTES_MAX else "/"
 
 
 def _find(folder: Path, task: Task, patterns: list[str]) -> tuple[Found, Missing]:

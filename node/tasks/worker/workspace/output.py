@@ -13,8 +13,8 @@ from contextlib import suppress
 from pathlib import Path
 
 from node.base.git.bare import IDENTITY
-from node.base.messages.output import LeftPath
-from node.base.system.files import opened_folder, opened_inner
+from node.base.messages.output import LINK_BYTES_MAX, LeftPath
+from node.base.system.files import inner_place, opened_folder, opened_inner
 from node.tasks.state.artifact_patterns import matcher
 from node.tasks.state.builds import BUILD_MARKS
 from node.tasks.state.left_output import folders_of, group_files, parents
@@ -111,6 +111,13 @@ def find_output(tree: Path, sent: Container[str], within: set[str] | None = None
         return name in (*DEPENDENCIES, "meson-private") or is_tool_file(path)
 
     return list_files(tree, is_skipped, sent, without_tools=True)
+
+
+def read_link(top: int, path: str) -> str:
+    """Return the target of a link below an open folder; an absolute one in place of one that is too long to send."""
+    with inner_place(top, os.fsencode(path)) as (at, name):
+        target = os.readlink(name, dir_fd=at)
+    return os.fsdecode(target) if len(target) <= LINK_BYTES_MAX else "/"
 
 
 def find_matches(tree: Path, patterns: Sequence[str], sent: Container[str], whole: Container[str] = ()) -> Found:

@@ -48,13 +48,12 @@ from node.tasks.state.context import TaskContext
 from node.tasks.state.left_output import deleted_words
 from node.tasks.state.missing_artifacts import ALL, Missing
 from node.tasks.state.task import WORKED, Key, Task
-from node.tasks.worker.copy_artifacts import read_link
 from node.tasks.worker.listed_paths import find_states
 from node.tasks.worker.place import is_persons_command
 from node.tasks.worker.uncollected import is_kept, tracked_files
 from node.tasks.worker.workspace.discard import place_of
 from node.tasks.worker.workspace.lifecycle import Workspaces
-from node.tasks.worker.workspace.output import find_matches, list_files
+from node.tasks.worker.workspace.output import find_matches, list_files, read_link
 from node.tasks.worker.workspace.stable_folder import workspace_name
 from node.tasks.worker.workspace.state import sent_paths
 from node.tasks.worker.workspace.unfetched import note_fetched
