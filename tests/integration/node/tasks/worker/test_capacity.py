@@ -12,6 +12,7 @@ import trio
 from mesh.base.errors import Refused, Unreachable
 from node.base.config.run_settings import RunSettings
 from node.base.messages.tasks import TASK_MESSAGES, AskCapacity, Cancel, Capacity
+from node.base.operations.caller import CallingAgent, ProcessKey
 from node.base.peers.purposes import PURPOSE_CAPACITY
 from node.tasks import service
 from node.tasks.launcher.gpu import has_gpu
@@ -52,7 +53,7 @@ async def test_any_picks_the_least_busy_allowed_machine_and_explains_why_not_the
             )
             assert choice.others[0].startswith("tower (1 of 2 slots taken, ")
             assert "phone (not a worker)" in choice.others
-            approved = await asks.placement.pick(None, None, [], by_agent=True)
+            approved = await asks.placement.pick(None, None, [], caller=CallingAgent(ProcessKey(1, 1)))
             assert "asks a person" in approved.why, "these machines have no sandbox"
             assert bens.node not in {b for a, b, purpose in fleet.network.opened if purpose == PURPOSE_CAPACITY.number}
             mini.state = "gone"
