@@ -3,9 +3,9 @@
 from __future__ import annotations
 
 import os
-import signal
+import subprocess
+import threading
 from collections.abc import Callable, Sequence
-from contextlib import suppress
 from types import CodeType, FunctionType
 
 import pytest
@@ -13,10 +13,16 @@ from _pytest.runner import runtestprotocol
 
 HUNG_S = 30
 PASSED, FAILED = 0, 1
+_WATCHDOG = 'read _; kill -s KILL "$0"; kill -s KILL -- "-$0"'
+"""Script that kills a process and its group at the end of its input."""
 
 
-def in_fork(work: Callable[[], int]) -> int:
-    """Return the exit code of some work, and end the processes that it leaves."""
+def in_fork(work: Callable[[], int], limit_s: float = threading.TIMEOUT_MAX) -> int:
+    """Return the exit code of some work, and end the processes that it leaves.
+
+    A watchdog kills the fork at the limit, or when this process dies. The fork's own alarm would not do, since the code
+    under test may cancel it.
+    """
     child = os.fork()
     if child == 0:
         outcome = FAILED + 1
@@ -25,9 +31,16 @@ def in_fork(work: Callable[[], int]) -> int:
             outcome = work()
         finally:
             os._exit(outcome)
-    os.waitid(os.P_PID, child, os.WEXITED | os.WNOWAIT)
-    with suppress(ProcessLookupError, PermissionError):
-        os.killpg(child, signal.SIGKILL)
+    words = ["/bin/sh", "-c", _WATCHDOG, str(child)]
+    with subprocess.Popen(words, stdin=subprocess.PIPE, stderr=subprocess.DEVNULL, start_new_session=True) as watchdog:
+        assert watchdog.stdin is not None
+        timer = threading.Timer(limit_s, watchdog.stdin.close)
+        timer.start()
+        try:
+            os.waitid(os.P_PID, child, os.WEXITED | os.WNOWAIT)
+        finally:
+            timer.cancel()
+            timer.join()
     return os.waitstatus_to_exitcode(os.waitpid(child, 0)[1])
 
 
@@ -35,7 +48,6 @@ def run_in_fork(items: Sequence[pytest.Item], change: tuple[FunctionType, CodeTy
     """Run tests up to the first that fails. The result is ``PASSED``, ``FAILED``, or another number if they hang."""
 
     def run() -> int:
-        signal.alarm(HUNG_S)
         if change:
             function, code = change
             function.__code__ = code
@@ -44,4 +56,4 @@ def run_in_fork(items: Sequence[pytest.Item], change: tuple[FunctionType, CodeTy
                 return FAILED
         return PASSED
 
-    return in_fork(run)
+    return in_fork(run, HUNG_S)
