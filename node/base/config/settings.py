@@ -213,7 +213,7 @@ SETTINGS: tuple[Setting, ...] = (
         "Bytes of output kept for one task; of a longer output only the start and the end are kept.",
         64 << 10,
         16 * _GIB,
-        details="Values below 835,669 count as 835,669.",
+        details="Values below 835,669 count as 835,669, and those above 512 MiB as 512 MiB.",
     ),
     Setting("tasks.keep_d", "number", 7, "Days that a finished task and its log are kept.", 1, 365),
     Setting(

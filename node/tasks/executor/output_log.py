@@ -108,7 +108,8 @@ class LogWriter:
     Args:
         at: Descriptor of the folder that contains ``log``, kept open by the caller. ``log`` is made on the first
             append; an existing log is continued after its last complete frame.
-        bytes_max: Size of all segments together, including frame headers; LOG_BYTES_MIN if that is more.
+        bytes_max: Size of all segments together, including frame headers; at least LOG_BYTES_MIN, and at most
+            that of SEGMENTS_MAX full segments.
         raises: Error numbers that an append raises instead, for a writer that can get the output again.
         needed_start: Returns the offset from which the caller needs the output, or None without a caller.
 
@@ -131,7 +132,7 @@ class LogWriter:
         self.cut_bytes = 0
         self._at = at
         self._folder = -1
-        self._bytes_max = max(LOG_BYTES_MIN, bytes_max)
+        self._bytes_max = min(max(LOG_BYTES_MIN, bytes_max), SEGMENTS_MAX * SEGMENT_BYTES_MAX)
         self._segment_bytes = max(FRAME_BYTES_MAX, min(SEGMENT_BYTES_MAX, bytes_max // SEGMENTS_OF_LIMIT))
         self._fd = -1
         self._segments: list[list[int]] = []

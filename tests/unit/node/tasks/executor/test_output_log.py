@@ -10,6 +10,7 @@ from pathlib import Path
 
 import pytest
 
+from node.base.config.settings import setting_of
 from node.base.system.open_at import open_folder
 from node.tasks.executor import output_log
 from node.tasks.executor.output_log import (
@@ -183,6 +184,19 @@ def test_whole_frames_stop_at_the_first_invalid_one():
     assert whole_frames(frame + b"\3\0\0\0\1a") == (7, 2)
     assert whole_frames(frame + b"\1\0\0\0\0") == (7, 2)
     assert whole_frames(frame + b"\1\xff\xff\xff\xff" + b"a" * 100) == (7, 2)
+
+
+def test_a_limit_beyond_the_largest_log_keeps_as_much_of_the_end_as_of_the_start(
+    tmp_path: Path, at: int, monkeypatch: pytest.MonkeyPatch
+):
+    assert (
+        f"above {SEGMENTS_MAX * output_log.SEGMENT_BYTES_MAX >> 20} MiB" in setting_of("tasks.output_bytes_max").details
+    )
+    monkeypatch.setattr(output_log, "SEGMENT_BYTES_MAX", FRAME_BYTES_MAX)
+    with closing(LogWriter(at, (2 * SEGMENTS_MAX - 2) * FRAME_BYTES_MAX)) as writer:
+        writer.append(STDOUT, bytes(100 * output_log.PAYLOAD_BYTES_MAX))
+    frames = [start // output_log.PAYLOAD_BYTES_MAX for start in starts_in(tmp_path / "log")]
+    assert frames == [*range(32), *range(68, 100)]
 
 
 def test_many_gaps_leave_few_files_and_one_more_gap(tmp_path: Path, at: int):
