@@ -93,7 +93,8 @@ def read_state(workspace: Path) -> WorkspaceState | None:
     """Read the state of a workspace; None if it is missing or damaged."""
     try:
         fields = dict(json.loads(read_plain(workspace / "state", STATE_BYTES_MAX) or b"{}"))
-        fields.pop("makers", None)  # Earlier releases stored it.
+        # Earlier releases stored no serials, so their builds count as older than any run.
+        fields.setdefault("built", dict.fromkeys(fields.pop("makers", ()), 1))
         return WorkspaceState(**fields)
     except (ValueError, TypeError):
         return None

@@ -54,6 +54,6 @@ async def test_an_outdated_build_is_saved_and_goes_with_its_record_but_data_and_
     assert files_in(Path(copy.folder, "files")) == saved
 
 
-def test_the_state_that_an_earlier_release_left_is_read(tmp_path: Path):
+def test_the_builds_that_an_earlier_release_left_are_older_than_any_run(tmp_path: Path):
     write(tmp_path, {"state": '{"name": "a", "boot": "b", "makers": {"dist": "00"}}'})
-    assert read_state(tmp_path) == WorkspaceState("a", "b")
+    assert read_state(tmp_path) == WorkspaceState("a", "b", built={"dist": 1})
