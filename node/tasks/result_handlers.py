@@ -124,6 +124,12 @@ def _check_no_follow_up(tasks: Tasks, task: Task) -> None:
         raise Refused(f"the changes of that task are already applied in {top}", reason="applied", hint=hint)
 
 
+async def _check_clone(tasks: Tasks, call: Call, task: Task) -> None:
+    """Keep an agent from taking a result into a clone of its own making, for which no rule or denial is written."""
+    if call.agent is not None:
+        await tasks.results.require_own_clone(task, folder_of_call(call), "an agent may apply a result")
+
+
 async def apply_change(tasks: Tasks, call: Call, task: Task, gate: EditGate | None = None) -> dict[str, object]:
     """Apply a task's changes, undo them or create a branch; an event lists the planned changes first, even if they are
     then refused.
@@ -148,6 +154,7 @@ async def apply_change(tasks: Tasks, call: Call, task: Task, gate: EditGate | No
             }
         if not undo:
             _check_no_follow_up(tasks, task)
+            await _check_clone(tasks, call, task)
         job = await results.plan(task, cwd, undo=undo)
         # A work tree that is just as the chain began has the earlier changes, however they got there.
         chain = job.chain if job.plan.merged else replace(job.chain, left_out=())
@@ -223,6 +230,7 @@ async def apply_artifacts(tasks: Tasks, call: Call, task: Task, gate: EditGate |
     cwd, folder = folder_of_call(call), context.folder_of(task.key)
     repository: Repository | None
     if task.origin:
+        await _check_clone(tasks, call, task)
         repository = await results.find(task, cwd)
         top = repository.top
     elif cwd and not call.flag("after_run"):

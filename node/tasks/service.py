@@ -159,7 +159,9 @@ class Tasks:
     async def say(self, before: Task, follow_up: FollowUp) -> Task:
         """Continue an agent's conversation; see :func:`node.tasks.requester.resume.continue_conversation`."""
         changed = self.results.last_change(newest_task(self.context, before))
-        if changed is not None and (top := self.results.applied_in(changed)):
+        top = self.results.applied_in(changed) if changed is not None else None
+        # A yes to a private file or to a machine holds for one clone.
+        if top and not await self.results.is_other_clone(before, Path(top)):
             follow_up = replace(follow_up, applied_in=Path(top))
         return await continue_conversation(self.context, self.submitter, self.tracker, before, follow_up)
 

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import os
 import pwd
+import re
 from collections.abc import Mapping
 from contextlib import suppress
 from dataclasses import dataclass
@@ -250,6 +251,28 @@ async def _locate(git: Git, cwd: Path) -> tuple[list[str], str | None]:
             return os.fsdecode(failed.output).split("\n")[:-1], None
         raise
     return lines, head
+
+
+async def are_clones(git: Git, first: Repository, second: Repository) -> bool:
+    """Check that two repositories have the same ``origin``, or that one is the other's.
+
+    Root commits cannot tell, since all projects that began as a copy of one template share them.
+    """
+    return not (await _addresses(git, first)).isdisjoint(await _addresses(git, second))
+
+
+async def _addresses(git: Git, repository: Repository) -> set[str]:
+    """Return the folders of a repository, and its ``origin`` without scheme and user."""
+    places = [str(repository.top), str(repository.objects.parent)]
+    places += [url for _, url in await read_config(git, repository.top, r"^remote\.origin\.url$")]
+    return {_address(repository.top, place) for place in places}
+
+
+def _address(top: Path, url: str) -> str:
+    place = re.sub(r"^([\w+]+://)?([^/@]*@)?", "", url)
+    is_local = place.startswith("/") or ":" not in url
+    address = os.path.realpath(top / place) if is_local else place.replace(":", "/")
+    return address.rstrip("/").removesuffix(".git").rstrip("/")
 
 
 async def read_config(git: Git, top: Path, pattern: str) -> list[tuple[str, str]]:

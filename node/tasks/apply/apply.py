@@ -25,7 +25,7 @@ import trio
 from mesh.base.errors import MeshError, OurFault, Refused, Usage
 from node.base.git.bare import add_alternate, read_alternates, update_alternates
 from node.base.git.command import GitFailed, last_line
-from node.base.git.repository import Repository, find_repository
+from node.base.git.repository import Repository, are_clones, find_repository
 from node.base.messages.tasks import is_from_plain_folder
 from node.base.system.disk import replace_file
 from node.base.system.open_at import read_file
@@ -218,7 +218,7 @@ class Results:
             return task
         place = await trio.to_thread.run_sync(find_renamed, origin, mark) or cwd
         here = await self._repository_at(task, place) if place else None
-        if here is None or not self._is_clone(task, here):
+        if here is None or not self._has_history(task, here):
             return task
         if is_occupied and folder_mark(here.top) != mark:  # Else the old place has a new clone.
             return task
@@ -307,10 +307,28 @@ class Results:
         here = None if cwd is None else await self._repository_at(task, cwd)
         if here is None:
             return own
-        return here if here.objects == own.objects or self._is_clone(task, here) else own
+        if here.objects == own.objects:
+            return here
+        is_clone = self._has_history(task, here) and await are_clones(self._context.own_git, own, here)
+        return here if is_clone else own
 
-    def _is_clone(self, task: Task, repository: Repository) -> bool:
-        """Check for a clone of a task's repository. A shallow one has no id, and counts if its store has the result."""
+    async def is_other_clone(self, task: Task, top: Path) -> bool:
+        """Check for a work tree of another repository than the task's, with other private files, answers and rules."""
+        own = await self._repository_at(task, Path(os.fsdecode(task.origin)))
+        here = await self._repository_at(task, top)
+        return own is not None and here is not None and here.objects != own.objects
+
+    async def require_own_clone(self, task: Task, cwd: Path | None, action: str) -> None:
+        """Refuse an action if :meth:`find` leads to another clone than the one that the task was sent from."""
+        if cwd is not None and await self.is_other_clone(task, (await self.find(task, cwd)).top):
+            raise Refused(
+                f"{action} only in the clone that the task was sent from",
+                reason="other_clone",
+                hint=f"first: cd {shlex.quote(os.fsdecode(task.origin))}",
+            )
+
+    def _has_history(self, task: Task, repository: Repository) -> bool:
+        """Check for the task's root commits. A shallow clone has no id, and counts if its store has the result."""
         if repository.repository_id is not None:
             return repository.repository_id == task.spec.repository
         with suppress(MeshError, OSError):
@@ -454,6 +472,8 @@ class Results:
         assert task.result is not None
         if is_from_plain_folder(task.spec):
             raise Usage("the folder of that task is not in a git repository", hint="leave out --branch")
+        # Only that clone tells which of the sent files had hidden edits, or were decrypted.
+        await self.require_own_clone(task, cwd, "--branch works")
         repository, git, short = await self.find(task, cwd), self._context.own_git, task.text_id[:12]
         if name is not None:
             await check_branch_name(git, repository.top, name)

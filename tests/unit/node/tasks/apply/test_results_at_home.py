@@ -23,7 +23,8 @@ from node.tasks.apply.chain import Chain, join
 from node.tasks.apply.new_branch import create_branch
 from node.tasks.apply.work_tree import remove_half_written
 from node.tasks.requester.import_result import folder_mark
-from node.tasks.result_handlers import apply_change
+from node.tasks.requester.resume import FollowUp
+from node.tasks.result_handlers import apply_artifacts, apply_change
 from node.tasks.state.result import TaskResult
 from node.tasks.state.task import Task, TerminalState
 from node.terminals.fetch_changes import _give_up_result
@@ -167,14 +168,55 @@ async def test_a_result_never_goes_into_another_repository(tmp_path):
             await home.apply(cwd=str(other))
 
 
-async def test_a_result_goes_into_the_clone_in_which_apply_is_typed(tmp_path):
-    async with with_result(tmp_path, {"a": "by the task"}) as home:
+@asynccontextmanager
+async def with_second_clone(folder: Path, **spec: object) -> AsyncIterator[Home]:
+    """Do as :func:`with_result` does, and clone the repository to ``second``."""
+    async with with_result(folder, {"a": "by the task"}) as home:
         repository = await find_repository(home.desk.context.own_git, home.top)
-        spec = {"tree": home.task.spec.tree, "repository": repository.repository_id}
+        spec |= {"tree": home.task.spec.tree, "repository": repository.repository_id}
         result = replace(home.task.result, origin_mark=folder_mark(home.top))
         home.task = await home.desk.add(spec=spec, origin=bytes(home.top), result=result)
         make_bare(home.desk.folder(home.task) / "back", sha256=False, alternates=[home.top / ".git/objects"])
-        git(tmp_path, "clone", "-q", "--no-local", "shop", "second")
+        git(folder, "clone", "-q", "--no-local", "shop", "second")
+        yield home
+
+
+async def test_a_project_from_the_same_template_is_no_clone(tmp_path):
+    async with with_second_clone(tmp_path) as home:
+        git(home.top, "remote", "add", "origin", "git@host.invalid:ana/shop.git")
+        for url, top in (("git@host.invalid:ana/blog.git", "shop"), ("https://ana@host.invalid/ana/shop", "second")):
+            git(tmp_path / "second", "remote", "set-url", "origin", url)
+            assert (await home.desk.tasks.results.find(home.task, tmp_path / "second")).top == tmp_path / top
+
+
+async def test_another_clone_gets_no_branch_and_nothing_from_an_agent(tmp_path):
+    async with with_second_clone(tmp_path) as home:
+        cwd = str(tmp_path / "second")
+        with refused("other_clone"):
+            await home.apply(branch="topic", cwd=cwd)
+        with refused("other_clone"):
+            await home.apply(AGENT, cwd=cwd)
+        with refused("other_clone"):
+            await apply_artifacts(home.desk.tasks, call("apply", AGENT, artifacts=["a"], cwd=cwd), home.task)
+
+
+async def test_a_follow_up_sends_no_files_of_another_clone(tmp_path, monkeypatch):
+    async def tree_to_send(*args: Any) -> Path | None:
+        return args[-1].applied_in
+
+    monkeypatch.setattr("node.tasks.service.continue_conversation", tree_to_send)
+    async with with_second_clone(tmp_path, agent=AgentSpec("claude", "go")) as home:
+        for top, sent in ((home.top, home.top), (tmp_path / "second", None)):
+            await home.apply(cwd=str(top))
+            assert await home.desk.tasks.say(home.task, FollowUp("more")) == sent
+            await home.apply(undo=True)
+
+
+async def test_a_result_goes_into_the_clone_in_which_apply_is_typed(tmp_path):
+    async with with_second_clone(tmp_path) as home:
+        write(tmp_path, {"second/own/file": "only here"})
+        git(tmp_path / "second", "add", "-A")
+        git(tmp_path / "second", "commit", "-qm", "own")
         await home.apply(cwd=str(tmp_path / "second"))
         assert [(top / "a").read_text() for top in (home.top, tmp_path / "second")] == ["first\n", "by the task"]
         await home.apply(undo=True, cwd=str(home.top))
