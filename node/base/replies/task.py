@@ -283,6 +283,8 @@ class Task(_With, total=False):
     missing_output_bytes: NotRequired[
         Annotated[int, "Output that `run` or `logs -f` could not print; it exits with 125."]
     ]
+    has_missing_changes: NotRequired[Annotated[bool, "Some changes stayed on the worker; `--apply` exits with 125."]]
+    artifact_note: NotRequired[Annotated[str, "The part of `detail` that names the missing artifacts."]]
     has_earlier_changes: NotRequired[Annotated[bool, "It changed nothing, but a task that it continues did."]]
     left: Annotated[OutputPaths | None, "Files that the task wrote but did not return."]
     left_until: Annotated[str | None, "Until when these files can be fetched."]

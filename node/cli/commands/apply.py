@@ -184,7 +184,7 @@ def apply_after_run(console: Console, task: replies.Task, patterns: Sequence[str
         The answers of ``apply`` for both, or None where there was nothing to do.
 
     Raises:
-        OurFault: An artifact did not arrive; the others were applied.
+        OurFault: An artifact or a change did not arrive; the others were applied.
     """
     args: replies.ApplyArgs = {"task": task["task"], "yes": console.yes, **folder_argument()}
     result = task["result"] or {}
@@ -204,6 +204,8 @@ def apply_after_run(console: Console, task: replies.Task, patterns: Sequence[str
         raise
     if patterns and applied["artifacts"]["missing"]:
         raise _missing_error(applied["artifacts"], shlex.join(words))
+    if task.get("has_missing_changes"):
+        raise OurFault("some of the task's changes did not arrive", reason="missing_changes")
     return applied
 
 

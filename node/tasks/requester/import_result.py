@@ -22,6 +22,7 @@ from pathlib import Path
 from trio.to_thread import run_sync
 
 from mesh.base.errors import MeshError, OurFault, Refused
+from mesh.base.printable import truncate
 from node.base.git.bare import add_alternate, cut_history, make_bare
 from node.base.git.command import GitFailed, last_line
 from node.base.git.parallel import run_both
@@ -38,6 +39,7 @@ from node.tasks.state.context import TaskContext
 from node.tasks.state.missing_artifacts import ALL, describe_missing, find_unmatched
 from node.tasks.state.ref_store import open_store
 from node.tasks.state.result import (
+    ARTIFACT_NOTE_BYTES_MAX,
     COLLECTOR_EMAIL,
     COUNT_MAX,
     HEAD_BYTES_MAX,
@@ -95,10 +97,18 @@ def _with_artifacts(folder: Path, task: Task, imported: ImportedResult) -> Impor
     spec, paths, missing = task.spec, list(_walk(folder / ARTIFACTS)), read_missing(folder)
     if (folder / ARTIFACTS).exists():
         missing |= find_unmatched(spec.artifacts, spec.folder, [*paths, *missing], only_written=spec.access.as_me)
-    notes = [imported.note, describe_missing(missing)]
+    note = describe_missing(missing)
     if ALL in missing:
-        notes.append(_fetch_hint(task))
-    return ImportedResult(dataclasses.replace(imported.result, artifacts=len(paths)), "; ".join(filter(None, notes)))
+        note += f"; {_fetch_hint(task)}"
+    counted = dataclasses.replace(imported.result, artifacts=len(paths))
+    return _with_artifact_note(ImportedResult(counted, imported.note), note)
+
+
+def _with_artifact_note(imported: ImportedResult, note: str) -> ImportedResult:
+    result = imported.result
+    if result is not None:
+        result = dataclasses.replace(result, artifact_note=truncate(note, ARTIFACT_NOTE_BYTES_MAX))
+    return dataclasses.replace(imported, result=result, note="; ".join(filter(None, (imported.note, note))))
 
 
 def _fetch_hint(task: Task) -> str:
@@ -110,8 +120,10 @@ async def import_with_artifacts(context: TaskContext, task: Task, report: str) -
     """Fetch an ended task's artifacts, then import its result; raises as :func:`receive_artifacts`."""
     fault = await receive_artifacts(context, task)
     imported = await import_result(context, task, report)
-    note = f"no artifact arrived: {fault}; {_fetch_hint(task)}" if fault else ""
-    return ImportedResult(imported.result, "; ".join(filter(None, (imported.note, note))), is_taken=not fault)
+    if not fault:
+        return imported
+    untaken = dataclasses.replace(imported, is_taken=False)
+    return _with_artifact_note(untaken, f"no artifact arrived: {fault}; {_fetch_hint(task)}")
 
 
 async def import_result(context: TaskContext, task: Task, report: str = "") -> ImportedResult:
@@ -147,6 +159,8 @@ async def import_result(context: TaskContext, task: Task, report: str = "") -> I
         elif task.spec.artifacts:
             await importer.prepare()  # ``apply`` reads the sent tree there.
             await remove_parts(context.folder_of(task.key), ("result",), task.inode)
+        if head.left and imported.result is not None:
+            imported = ImportedResult(dataclasses.replace(imported.result, is_partial=True), imported.note)
         if not task.spec.artifacts:
             return imported
         return await run_sync(_with_artifacts, context.folder_of(task.key), task, imported)

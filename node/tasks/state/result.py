@@ -14,6 +14,8 @@ COUNT_MAX = (1 << 53) - 1
 """Largest integer that every JSON parser reads exactly."""
 HEAD_BYTES_MAX = 2_048
 """Length of the header before the pack of a result; a result with a longer header is invalid."""
+ARTIFACT_NOTE_BYTES_MAX = 400
+"""Length of a stored note about missing artifacts; a task's detail is no longer."""
 REFS = "refs/hivemesh/"
 NAMED_LEFT_OUT = "left out of the result"
 """Start of the part of a worker's report that names files; without it the requester only knows that there are some."""
@@ -39,6 +41,8 @@ class TaskResult:
         is_kept: The task stays until a person applies or dismisses its changes.
         origin_mark: A number by which its work tree is found after it was renamed.
         expires: The ref of a dismissed result goes with its task.
+        is_partial: Some changes were left on the worker.
+        artifact_note: The part of the task's detail that names the missing artifacts.
     """
 
     tip: Annotated[str, Size(0, 64)] = ""
@@ -52,6 +56,8 @@ class TaskResult:
     is_kept: bool = added_later(False)
     origin_mark: Many = added_later(0)
     expires: bool = added_later(False)
+    is_partial: bool = added_later(False)
+    artifact_note: Annotated[str, Size(0, ARTIFACT_NOTE_BYTES_MAX)] = added_later("")
 
     @property
     def revision(self) -> str | None:

@@ -430,6 +430,10 @@ def task_json(task: Task, name_of: Callable[[NodeId], str]) -> replies.Task:
         "job": task.spec.step.job if task.spec.step else None,
         "step": task.spec.step.step or None if task.spec.step else None,
     }
+    if task.result and task.result.is_partial:
+        shown["has_missing_changes"] = True
+    if task.result and task.result.artifact_note:
+        shown["artifact_note"] = task.result.artifact_note
     if task.spec.step is not None:
         shown["title"] = task.spec.step.label
     if (terminal := task.spec.terminal) is not None:

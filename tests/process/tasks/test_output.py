@@ -110,11 +110,20 @@ def test_links_arrive_with_their_artifacts_and_a_missing_artifact_fails_the_run(
     project.run(build.format(1), *options)
     said = project.run(f"{build.format(2)}; ln -s /etc/passwd out/users", *options, code=125).err
     assert said.splitlines()[-1].startswith("hivemesh: out/users did not arrive: a link ")
+    assert said.count("did not arrive") == 1
     assert (library.readlink().name, library.read_text()) == ("libx.so.2", "2\n")
     assert not (project.top / "out/users").is_symlink()
     project.laptop.run("undo", project.laptop.ask("undo", "--all")[0]["id"], cwd=project.top)
     assert library.readlink().name == "libx.so.1"
     assert "no file matches the artifact 'out'" in project.run("true", *options, code=125).err
+
+
+@pytest.mark.parametrize("others", ["", "echo new >new.txt"])
+def test_a_change_that_stays_on_the_worker_fails_the_run_that_applies(project: Project, others: str):
+    said = project.run(f"git init -q inner; touch inner/a; {others}", "--apply", code=125).err
+    assert "a repository of its own: inner" in said
+    assert said.splitlines()[-1].startswith("hivemesh: some of the task's changes did not arrive")
+    assert (project.top / "new.txt").exists() == bool(others)
 
 
 def test_a_lost_model_cache_is_named_with_a_fix_that_keeps_it(project: Project):

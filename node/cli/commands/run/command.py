@@ -8,6 +8,7 @@ import shlex
 
 from mesh.base.errors import Usage
 from node.base import replies
+from node.base.operations.protocol import NOTE
 from node.cli.client import stream
 from node.cli.commands.run.follow import end, follow, note_arguments
 from node.cli.console import Console, shown
@@ -385,9 +386,19 @@ def _end_and_apply(task: replies.Task, console: Console, patterns: list[str]) ->
         return end({**task, "applied": None}, console, tree=True)
     if console.as_json:
         return end({**task, "applied": apply_after_run(console, task, patterns)}, console)
-    code = end({**task, "result": None}, console)  # Without the advice to apply it.
+    # Without the advice to apply it.
+    code = end({**task, "result": None, "detail": _without_cause(task)}, console)
     apply_after_run(console, task, patterns)
     return code
+
+
+def _without_cause(task: replies.Task) -> str:
+    """Return a task's detail without the part that the error of ``apply`` will repeat."""
+    detail = task.get("detail") or ""
+    if task["result"] is None:
+        _, mark, remarks = detail.partition(NOTE)
+        return mark + remarks
+    return detail.replace(task.get("artifact_note", ""), "").removesuffix(NOTE).rstrip("; ")
 
 
 def _access_arguments(arguments: argparse.Namespace) -> replies.TaskArgs:
