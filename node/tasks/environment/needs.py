@@ -11,6 +11,7 @@ from pathlib import Path
 
 from node.base.messages.auto_setup import Install
 from node.base.messages.tasks import TaskSpec
+from node.base.system.disk import read_start
 from node.hooks.gate.read_only import PROGRAMS as READING_PROGRAMS
 from node.tasks.environment.detect import upwards
 from node.tasks.environment.installers import INSTALLERS, NODE
@@ -18,6 +19,8 @@ from node.tasks.environment.languages import LANGUAGES, command_programs, langua
 from node.tasks.environment.left_out import is_needless
 from node.tasks.environment.packages import language_of
 
+SEARCHED_BYTES_MAX = 16 << 20
+"""Bytes of a ``package.json`` or lock file that are searched for the name of a program."""
 _JAVA_TOOLS = {"maven": ("mvn", "mvnw", "mvnd"), "gradle": ("gradle", "gradlew")}
 _SHELL_WORD = re.compile(r"cd|export|unset|set|source|exit|trap|wait|read|for|do|done|while|if|then|else|fi|[.:{}!\d]")
 """First words of a shell's line that name no program; a digit is the rest of ``2>&1``."""
@@ -46,7 +49,7 @@ def fit_to_command(
             # Any other command could run the classes of an earlier build.
             install = replace(install, may_fail=not names.isdisjoint(_JAVA_TOOLS[install.tool]))
         can_wait = language_of(install) == NODE and has_other_language and not _has_modules(top / install.folder)
-        if can_wait and not _may_start_node(argv, top, start, path):
+        if can_wait and not _may_start_node(install, argv, top, start, path):
             install = replace(install, may_fail=True, is_deferred=True)
         fitted.append(install)
     return tuple(fitted)
@@ -63,8 +66,8 @@ def _has_modules(folder: Path) -> bool:
     return any(os.path.exists(place / name) for place in places for name in ("node_modules", ".pnp.cjs"))
 
 
-def _may_start_node(argv: Sequence[bytes], top: Path, start: str, path: str) -> bool:
-    """Check for a program of Node's, or for one that is unknown here and so may be among the dependencies."""
+def _may_start_node(install: Install, argv: Sequence[bytes], top: Path, start: str, path: str) -> bool:
+    """Check for a program of Node's, or for one that is unknown here and that an install may bring."""
     programs = command_programs(argv)
     if _only_reading(programs):
         return False
@@ -76,9 +79,18 @@ def _may_start_node(argv: Sequence[bytes], top: Path, start: str, path: str) -> 
         if languages_of([program]) or program in READING_PROGRAMS or _SHELL_WORD.fullmatch(program):
             continue
         found = str(top / start / program) if "/" in program else shutil.which(program, path=path)
-        if found is None or "/node_modules/" in os.path.realpath(found):
+        if found is None and _is_named_by(install, top, program):
+            return True
+        if found is not None and "/node_modules/" in os.path.realpath(found):
             return True
     return False
+
+
+def _is_named_by(install: Install, top: Path, program: str) -> bool:
+    """Check whether the manifest or lock file of an install has a program's name, as a package or in a script."""
+    word = re.compile(rb"""["'/\s]%s["'@:\s]""" % re.escape(os.fsencode(program)))
+    files = (top / install.folder / name for name in ("package.json", *INSTALLERS[install.tool].locks))
+    return any(word.search(read_start(str(file), SEARCHED_BYTES_MAX) or b"") for file in files)
 
 
 def _only_reading(programs: Sequence[str]) -> bool:

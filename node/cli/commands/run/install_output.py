@@ -10,6 +10,8 @@ HELD_BYTES_MAX = 4 << 20
 """Output of installs that is held back; with more, all of it is shown."""
 _OWN_LINE = b"hivemesh: "
 _LAST_LINE_BYTES = 200
+_OF_COMMAND = ("exit", "signal", "cpu", "file_size", "not_found", "not_executable")
+"""Reasons for a task's end that show that its installs were over."""
 
 
 class InstallOutput:
@@ -51,7 +53,7 @@ class InstallOutput:
     def finish(self, task: replies.Task) -> bytes:
         """Return what is still held back, if the task may have ended during an install."""
         held = self._release()
-        if task.get("state") in ("done", "cancelled") or task.get("reason") in ("exit", "not_found", "not_executable"):
+        if task.get("state") in ("done", "cancelled") or task.get("reason") in _OF_COMMAND:
             return b""
         return held + b"\n" if held and not held.endswith(b"\n") else held
 

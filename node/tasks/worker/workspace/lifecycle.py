@@ -49,6 +49,7 @@ from node.tasks.worker.changed_files import changed_from, read_changed
 from node.tasks.worker.collect_script import STATUS, STATUS_BYTES_MAX, ignored_in
 from node.tasks.worker.extra_files import check_in_place, lasting_versions, withdraw_extra_files, written_so_far
 from node.tasks.worker.in_place import read_in_place
+from node.tasks.worker.install_outcomes import name_of
 from node.tasks.worker.job import start_folder
 from node.tasks.worker.left_work import FETCHED
 from node.tasks.worker.listed_paths import delete_paths, files_with, find_states, move_files
@@ -67,7 +68,7 @@ from node.tasks.worker.setup_cache import (
     sent_names,
     system_release,
 )
-from node.tasks.worker.setup_sources import listed_files
+from node.tasks.worker.setup_sources import SetupRecord, listed_files
 from node.tasks.worker.uncollected import MARK, is_kept
 from node.tasks.worker.workspace import files
 from node.tasks.worker.workspace.builds import (
@@ -530,6 +531,7 @@ class Workspaces:
         if _tools(project) != state.tools:
             raise UnusableWorkspace("its toolchains changed")
         state.key, state.stamps = project.key, project.stamps
+        state.only_adds = False
         if not (task.spec.setup or project.installs):
             if state.setup:
                 await run_sync(delete_paths, tree.path, state.installed)
@@ -542,6 +544,8 @@ class Workspaces:
             again = await resume_setup(
                 self._context, task, project, sources, state.installed, is_marked=state.repeats_installs
             )
+            if again and (earlier := (await run_sync(SetupRecord.load, tree.folder / WORKSPACE)).outcomes):
+                state.only_adds = earlier.keys().isdisjoint(map(name_of, again))
             return SetupState(None, True, again, key)
         if task.spec.setup:  # A script may count on a new checkout.
             raise UnusableWorkspace("its setup script has to run again")
@@ -575,7 +579,13 @@ class Workspaces:
         state.note = built and f"build output such as {escaped_exactly(built)[:80]} is only kept if .gitignore has it. "
         if (made := read_made(folder)) is not None:
             state.installed, state.repeats_installs = made
-        if state.setup:
+        if state.only_adds and not is_set_up:
+            # With the earlier record, and without their files, the unfinished installs are deferred as before.
+            unfinished = {one for one in others if os.path.basename(one) == "node_modules"}.difference(state.installed)
+            await run_sync(delete_paths, tree.path, unfinished)
+            others = [one for one in others if one not in unfinished]
+            is_set_up = True
+        elif state.setup:
             await run_sync(keep_record, folder)
         if is_set_up:
             state.owes_cache = False

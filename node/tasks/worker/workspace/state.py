@@ -51,6 +51,7 @@ class WorkspaceState:
         has_in_place: Its last task left ignored files in the tree. Version 0.8.0, which would show them to any task,
             cannot read a state with this field, and so gives the workspace up.
         owes_cache: Its first setup is to fill the shared cache, and has not finished; so no command has run in it.
+        only_adds: Its last task's setup has only installs that were deferred, so the others outlast its failure.
     """
 
     name: str
@@ -82,6 +83,7 @@ class WorkspaceState:
     key: str = ""
     has_in_place: bool = False
     owes_cache: bool = False
+    only_adds: bool = False
 
 
 def load_state(folder: Path) -> WorkspaceState | None:

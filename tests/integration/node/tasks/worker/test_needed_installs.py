@@ -15,7 +15,7 @@ from tests.unit.node.tasks.environment.test_toolchains import program
 TOOLS = {
     "uv": "test ! -e broken || { mkdir -p ~/.cache/uv; echo downloaded >~/.cache/uv/file; exit 2; }\n"
     "mkdir -p .venv; cat ~/.cache/uv/file >.venv/made 2>/dev/null; true",
-    "bun": 'test "$1" = test || { test ! -e broken && mkdir -p node_modules/dep; }',
+    "bun": 'test "$1" = test || { mkdir -p node_modules/dep; test ! -e web/broken -a ! -e broken; }',
     "mvn": "test ! -e broken && mkdir -p target && cp Main.java target/Main.class",
     "java": "cat target/Main.class",
 }
@@ -51,6 +51,12 @@ async def test_node_is_installed_by_the_first_command_that_needs_it_and_nothing_
     async with worker_with(tmp_path, "uv", "bun") as two:
         assert await run(two, folder, "true") == (0, UV)
         assert (await run(two, folder, *look))[0] != 0
+        (folder / "web").mkdir()
+        (folder / "web/broken").touch()
+        assert (await run(two, folder, "bun", "test"))[0] == 125
+        assert await run(two, folder, "ls", "-d", ".venv") == (0, ".venv\n")
+        assert (await run(two, folder, *look))[0] != 0
+        (folder / "web/broken").unlink()
         assert await run(two, folder, "bun", "test") == (0, BUN)
         assert [await run(two, folder, *look), await run(two, folder, "bun", "test")] == [(0, "dep\n"), (0, "")]
         # The cache of the first run lacks Node's packages, so it serves no new checkout that needs them.

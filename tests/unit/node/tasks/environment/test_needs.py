@@ -24,6 +24,8 @@ def fit(top: Path, line: str, *installs: Install) -> tuple[Install, ...]:
     for name in ("bin/make", "bin/timeout", ".venv/bin/ruff", "global/node_modules/gulp/cli"):
         program(top / name, "")
     (top / "bin/gulp").symlink_to(top / "global/node_modules/gulp/cli")
+    (top / "package.json").write_text('{"devDependencies": {"eslint": "9"}}')
+    (top / "package-lock.json").write_text('{"packages": {"node_modules/typescript": {"bin": {"tsc": "bin/tsc"}}}}')
     return fit_to_command(installs, words(line), top, "", f"{top}/bin")
 
 
@@ -37,6 +39,8 @@ def fit(top: Path, line: str, *installs: Install) -> tuple[Install, ...]:
         ("./scripts/test.sh", True),
         ("grep npm README", True),
         ("sh -c 'cd api && pytest 2>&1 | tail'", True),
+        ("nosuchcmd", True),
+        ("lint", True),
         ("npm test", False),
         ("./build.mjs", False),
         ("node_modules/.bin/tsc", False),

@@ -47,3 +47,8 @@ def test_an_install_that_runs_out_of_time_is_shown_at_the_end(installs: InstallO
 def test_too_much_output_is_shown_whole(installs: InstallOutput):
     flood = INSTALL + b"x" * 2 * HELD_BYTES_MAX
     assert shown_of(installs, flood, b"own", 1 << 16) == flood + b"own"
+
+
+def test_an_install_stays_hidden_if_a_signal_ends_a_silent_command(installs: InstallOutput):
+    shown_of(installs, INSTALL, b"", 1000)
+    assert installs.finish({"state": "failed", "reason": "signal"}) == b""
