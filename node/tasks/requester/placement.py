@@ -38,7 +38,7 @@ from node.base.messages.workspace import WorkspaceSpec
 from node.base.operations.caller import CallingAgent
 from node.base.peers.asking import open_channel
 from node.base.peers.channels import receive_message
-from node.base.peers.on_demand import DIALLED_MAX, LINK_S
+from node.base.peers.on_demand import DIALLED_MAX, LINK_S, LOOK_S
 from node.base.peers.purposes import PURPOSE_CAPACITY
 from node.base.peers.rights import receives_command
 from node.base.peers.versions import awaits_update, why_away
@@ -397,6 +397,7 @@ class Placement:
         by_agent = caller is not None
         request = AskCapacity(kind, known[0], wanted_s, known[1], agent, by_agent, login=login, access=access)
         request = replace(request, has_chosen_timeout=timeout_s is not None)
+        await self._wait_first_link()
         mine = [member for member in context.directory.members() if member.is_in_fleet]
         # They are not even asked, since the question names the project.
         excluded = excluded_machines(context, repository)
@@ -425,6 +426,17 @@ class Placement:
                 if agent:
                     refused.hint = f'to use one: hivemesh delegate {lent[0]} "PROMPT"'
             raise
+
+    async def _wait_first_link(self) -> None:
+        """Wait for a live worker while the node has just started, since all seem away until its first link."""
+        context = self._context
+        left_s = LINK_S - abs(context.now_ms() - context.started_ms) / 1000
+        with trio.move_on_after(max(0, left_s)):
+            while True:
+                own = [one for one in context.directory.members() if one.is_in_fleet and "worker" in one.roles]
+                if not own or any(one.state == "live" for one in own):
+                    return
+                await trio.sleep(LOOK_S)
 
     async def _lent_machines(self) -> list[str]:
         """Name other people's machines that run tasks for this one. The question says nothing of the project."""

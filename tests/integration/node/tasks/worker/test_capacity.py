@@ -108,3 +108,19 @@ async def test_a_machine_that_does_not_answer_is_skipped(tmp_path: Path, monkeyp
             with pytest.raises(Refused, match="did not answer in time"):
                 await asks.placement.pick(None, None, [])
         await inbox.aclose()
+
+
+async def test_any_waits_for_the_first_link_of_a_node_that_has_just_started(tmp_path: Path):
+    fleet = Fleet(tmp_path)
+    laptop, mini = fleet.machine("laptop"), fleet.machine("mini")
+
+    async def link_later() -> None:
+        await trio.sleep(0.1)
+        mini.state = "live"
+        fleet.network.mend(laptop.node, mini.node)
+
+    async with laptop.up() as asks, mini.up(), trio.open_nursery() as nursery:
+        mini.state = "stale"
+        fleet.network.cut(laptop.node, mini.node)
+        nursery.start_soon(link_later)
+        assert (await asks.placement.pick(None, None, [])).node == mini.node
