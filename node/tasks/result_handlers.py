@@ -27,7 +27,7 @@ from node.hooks.gate.compiled import read_compiled
 from node.sessions.callers import sessions_of
 from node.sessions.watcher import Watcher
 from node.tasks.apply.apply import ApplyJob, left_out_hint, on_disk
-from node.tasks.apply.artifacts import gather_artifacts, plan_artifacts, write_artifacts
+from node.tasks.apply.artifacts import find_replaced_non_builds, gather_artifacts, plan_artifacts, write_artifacts
 from node.tasks.apply.ignored_at_home import ignored_among, move_away
 from node.tasks.apply.plan import check_plan, name_some
 from node.tasks.requester.receive_files import Received, confirm_written
@@ -277,9 +277,11 @@ async def _write_received(
     received: Received,
 ) -> dict[str, object]:
     context = tasks.context
+    in_git: list[bytes] = []
     if call.flag("after_run") and received.files:
         # Files that git knows came with the changes, merged with what the user has edited meanwhile.
-        for path in await tasks.results.files_in_git(task):
+        in_git = await tasks.results.files_in_git(task)
+        for path in in_git:
             received.files.pop(path, None)
     later = list(map(os.fsdecode, received.newer))
     may_replace = call.flag("yes") or call.flag("replace")
@@ -325,7 +327,9 @@ async def _write_received(
         _refuse_unless_kept(call, f"yours is newer: {first_few(kept, 1)}")
     paths, worked = list(map(os.fsdecode, plan.seen)), (task.created_ms, task.ended_ms or task.created_ms)
     await _check_edits(tasks, call, gate, repository, top, paths, worked)
-    copy = await write_artifacts(context, task, top, received.files, plan)
+    non_builds = await trio.to_thread.run_sync(find_replaced_non_builds, top, plan, in_git)
+    with on_disk(is_writing=True):
+        copy = await write_artifacts(context, task, top, received.files, plan)
     return {
         "task": task.text_id,
         "top": str(top),
@@ -339,4 +343,5 @@ async def _write_received(
         "foreign": list(map(os.fsdecode, plan.foreign)),
         "runs_later": list(map(os.fsdecode, plan.later)),
         "set_aside": copy_json(copy),
+        "replaced_non_builds": non_builds,
     }

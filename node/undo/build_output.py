@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import os
+import re
 import stat
 
 from node.base.system.disk import read_start
@@ -67,8 +68,6 @@ _OUTPUT_SUFFIXES = (
     ".a",
     ".lo",
     ".la",
-    ".so",
-    ".dylib",
     ".dll",
     ".exe",
     ".d",
@@ -87,6 +86,7 @@ _OUTPUT_SUFFIXES = (
     ".eslintcache",
     ".DS_Store",
 )
+_SHARED_LIBRARY = re.compile(r"\.(so(\.\d+)*|dylib)\Z")
 _TOOL_SUFFIXES = (".o", ".lo", ".pyc", ".class", ".tsbuildinfo", ".egg-info", ".coverage", ".eslintcache", ".DS_Store")
 _PROGRAM_STARTS = (b"\x7fELF", b"\xcf\xfa\xed\xfe", b"\xca\xfe\xba\xbe")
 
@@ -99,7 +99,16 @@ def is_output_folder(path: str) -> bool:
 def is_named_like_output(name: str) -> bool:
     """Return whether the relative path of an ignored file, or of a folder with a final slash, suggests build output."""
     *folders, last = name.split("/")
-    return not last.startswith(".env") and (last.endswith(_OUTPUT_SUFFIXES) or any(map(_is_output_name, folders)))
+    return not last.startswith(".env") and (_ends_like_output(last) or any(map(_is_output_name, folders)))
+
+
+def is_shared_library(path: str) -> bool:
+    """Return whether a path is named like a shared library, with or without a version."""
+    return _SHARED_LIBRARY.search(path) is not None
+
+
+def _ends_like_output(path: str) -> bool:
+    return path.endswith(_OUTPUT_SUFFIXES) or is_shared_library(path)
 
 
 def _is_output_name(name: str) -> bool:
@@ -122,7 +131,7 @@ def is_tool_file(path: str) -> bool:
 
 def is_output_file(path: str, mode: int) -> bool:
     """Return whether an ignored file is the output of a build or a run."""
-    return path.endswith(_OUTPUT_SUFFIXES) or is_program(path, mode)
+    return _ends_like_output(path) or is_program(path, mode)
 
 
 def is_program(path: str, mode: int) -> bool:

@@ -190,16 +190,20 @@ def apply_after_run(console: Console, task: replies.Task, patterns: Sequence[str
     result = task["result"] or {}
     applied: dict[str, Any] = {"changes": None, "artifacts": None}
     words = ["hivemesh", "apply", task["task"][:12]]
+    of_artifacts = [*words, *(word for one in patterns for word in ("--artifact", one))]
     try:
         if task["result"] is None or result["files_changed"]:
             applied["changes"] = _apply_changes(console, args)
             _note_applied(console, applied["changes"])
         if patterns:
-            words += [word for one in patterns for word in ("--artifact", one)]
+            words = of_artifacts
             applied["artifacts"] = _apply_artifacts(console, {**args, "after_run": True}, patterns)
             if applied["artifacts"]["files"] or not applied["artifacts"]["missing"]:
                 _note_applied(console, applied["artifacts"])
-    except NodeError:
+    except NodeError as error:
+        if error.reason == "disk":  # The node's hint says "the same command", which here would run the task again.
+            rest = [words] if words == of_artifacts else [words, of_artifacts]
+            error.hint = f"check the disk and the file permissions, then continue: {' && '.join(map(shlex.join, rest))}"
         console.note(f"the task is done, but this failed: {shown(shlex.join(words))}")
         raise
     if patterns and applied["artifacts"]["missing"]:
@@ -210,11 +214,14 @@ def apply_after_run(console: Console, task: replies.Task, patterns: Sequence[str
 
 
 def _note_applied(console: Console, found: Mapping[str, Any]) -> None:
-    """Name the losses of ``run --apply``. Only ``-v`` lists the written files, which the command at home would not."""
+    """Name the losses of ``run --apply``. Only ``-v`` lists the written files and the saved builds."""
     if console.as_json:
         return
     if not console.verbose:
         found = {**found, "files": []}
+        if found.get("set_aside") and "replaced_non_builds" in found:
+            names = found["replaced_non_builds"]
+            found = {**found, "set_aside": {**found["set_aside"], "files": names} if names else None}
     list_files(console, found)
     _print_losses(console, found)
     _warn_of_artifacts(console, found)

@@ -435,7 +435,7 @@ class Results:
         folder = self._context.folder_of(job.task.key)
         if self._note(job.task) is None:
             await remove_parts(folder, (FOLDER,), job.task.inode)
-        with on_disk(), trio.CancelScope(shield=True):
+        with on_disk(is_writing=True), trio.CancelScope(shield=True):
             await self._write_note(job.task, job.note)
             written = await write_change(job.change, folder, self._context.undo_dir, f"apply {job.task.text_id[:12]}")
             if moved := written.stopped_at:
@@ -582,7 +582,7 @@ class Results:
 
     async def _write(self, task: Task, name: str, content: bytes) -> None:
         path = self._context.folder_of(task.key) / name
-        with on_disk():
+        with on_disk(is_writing=name in (NOTE, _UNDONE)):
             await trio.to_thread.run_sync(lambda: replace_file(path, content, durable=True))
 
 
@@ -621,13 +621,15 @@ def _output_patterns(task: Task) -> Sequence[str]:
 
 
 @contextmanager
-def on_disk() -> Iterator[None]:
-    """Convert disk errors in a block to an error with a hint for the user."""
+def on_disk(*, is_writing: bool = False) -> Iterator[None]:
+    """Convert disk errors in a block to an error with a hint; ``is_writing`` says that it changes a work tree."""
     try:
         yield
     except OSError as error:
         name = f"{os.fsdecode(error.filename)}: " if error.filename else ""
+        state = "; a part of the files may be written already" if is_writing else ""
         raise OurFault(
-            f"{name}{error.strerror}",
+            f"{name}{error.strerror}{state}",
+            reason="disk",
             hint="check the disk and the file permissions, then run the same command again to continue",
         ) from error

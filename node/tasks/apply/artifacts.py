@@ -26,12 +26,13 @@ from node.tasks.requester.receive_files import Received, receive_files
 from node.tasks.requester.validate import checked_patterns
 from node.tasks.state.artifact_folder import ARTIFACTS, read_missing
 from node.tasks.state.artifact_patterns import from_top, matcher
-from node.tasks.state.builds import is_configured_build
+from node.tasks.state.builds import find_built_files, is_configured_build
 from node.tasks.state.context import TaskContext
 from node.tasks.state.left_output import deleted_words, folders_of
 from node.tasks.state.missing_artifacts import ALL, UNMATCHED, describe_missing, find_unmatched
 from node.tasks.state.set_aside import keep_only_copies
 from node.tasks.state.task import OUTPUT_ONLY, Task
+from node.tasks.worker.listed_paths import find_states
 from node.tasks.worker.workspace.files import DEPENDENCIES
 from node.tasks.worker.workspace.output import list_files
 from node.undo.loss import BUILD_OUTPUT, DELETED, Loss
@@ -194,6 +195,14 @@ def plan_artifacts(
     folders = {os.path.dirname(path) for path in seen if os.path.basename(path) in (b"CMakeCache.txt", b"build.ninja")}
     builds = tuple(folder + b"/" for folder in sorted(folders) if is_configured_build(top / os.fsdecode(folder)))
     return ArtifactPlan(seen, later, tuple(path for path in seen if _is_foreign(files[path], own)), builds)
+
+
+def find_replaced_non_builds(top: Path, plan: ArtifactPlan, in_git: Collection[bytes]) -> list[str]:
+    """List the files that a plan replaces and that are no parts of builds; call it in a thread."""
+    replaced = [os.fsdecode(path) for path, stamp in plan.seen.items() if stamp]
+    tracked = set(map(os.fsdecode, in_git))
+    built = find_built_files(find_states(top, replaced), tracked | folders_of(tracked))
+    return [path for path in replaced if path not in built]
 
 
 def _is_same(source: Path, local: Path, stamp: FileStamp) -> bool:

@@ -29,7 +29,7 @@ from node.tasks.requester.extra_files import (
 )
 from node.tasks.requester.file_consent import consent_for
 from node.tasks.requester.file_rule import Kind, goes
-from node.tasks.requester.folder_notes import IGNORED, is_among, not_sent_rows, reason_of
+from node.tasks.requester.folder_notes import IGNORED, NO_IGNORED, is_among, not_sent_rows, reason_of
 from node.tasks.requester.folder_search import folder_for
 from node.tasks.requester.ignored_here import artifact_test, find_unsent, has_secret_name, list_ignored
 from node.tasks.requester.request import Draft, RunRequest, folder_in
@@ -136,14 +136,16 @@ async def with_not_sent(context: TaskContext, draft: Draft, task: Task, snapshot
         have = {*sent, *(f"{name}/" for name in sent), *draft.builds.roots}
         for root in await trio.to_thread.run_sync(without_tools_files, repository.top, snapshot.ignored):
             if not is_among(root, have):
-                reasons[root] = draft.builds.lacking.get(root) or _why_not(answer, root)
+                reasons[root] = draft.builds.lacking.get(root) or _why_not(request, answer, root)
     reasons |= draft.withheld
     is_output = artifact_test(draft.unsent or {}, request.artifacts, task.spec.folder)
     reasons = {path: why for path, why in reasons.items() if not is_output(path)}
     return dataclasses.replace(task, not_sent=not_sent_rows(reasons))
 
 
-def _why_not(answer: CloneAnswer, root: str) -> str:
+def _why_not(request: RunRequest, answer: CloneAnswer, root: str) -> str:
+    if request.ignored is False:
+        return NO_IGNORED
     if answer.withholds(root):
         return DECLINED
     return SECRET if has_secret_name(root.removesuffix("/")) else IGNORED

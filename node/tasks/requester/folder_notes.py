@@ -36,6 +36,8 @@ from node.tasks.state.task import NOT_SENT_BYTES_MAX, NOT_SENT_MAX, NotSent, Tas
 
 IGNORED = "ignored"
 """The reason for an ordinary file that a task does not get, because it does not get the folder."""
+NO_IGNORED = "--no-ignored"
+"""The reason for any ignored file of a run with that option. Only the hint after a failure names such a file."""
 BY_RULE = (DECLINED, DENIED, UNNAMED)
 """The reasons that a standing answer or rule gives. Such a file is named whatever its kind, but not at each run."""
 _BECAUSE = "because of "
@@ -64,7 +66,8 @@ def not_sent_notes(task: Task) -> list[str]:
     """Return the note that names the files which a task does not get, if there are any."""
     by_reason = defaultdict[str, list[str]](list)
     for row in task.not_sent:
-        by_reason[row.why].append(row.path)
+        if row.why != NO_IGNORED:
+            by_reason[row.why].append(row.path)
     named = "; ".join(f"{first_few(paths, _NAMED_MAX)} ({why})" for why, paths in by_reason.items())
     return [f"not sent: {named}"] if named else []
 
@@ -103,7 +106,8 @@ def mentioned_hint(not_sent: Sequence[NotSent], output: str, start: str) -> str:
         if name in output and re.search(pattern, output):
             reasons[shlex.quote(os.path.relpath(f"/{row.path}", f"/{start}"))] = row.why
     hint = ", ".join(f"{typed} was not sent ({why})" for typed, why in reasons.items())
-    advised = [f"--with {typed}" for typed, why in reasons.items() if why in (IGNORED, SECRET, LARGE, DECLINED)]
+    sendable = (IGNORED, NO_IGNORED, SECRET, LARGE, DECLINED)
+    advised = [f"--with {typed}" for typed, why in reasons.items() if why in sendable]
     if builds := [f"--send {typed}" for typed, why in reasons.items() if why.startswith(_BECAUSE)]:
         hint += f"; to send it all the same: hivemesh task files {' '.join(builds)}"
     return f"{hint}; add {' '.join(advised)}" if advised else hint

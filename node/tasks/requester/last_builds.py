@@ -38,7 +38,7 @@ from node.tasks.state.context import TaskContext
 from node.tasks.state.last_builds import CODE_BITS, LastBuilds, WorkTreeState
 from node.tasks.state.left_output import folders_of, parents
 from node.tasks.state.task import Task
-from node.undo.build_output import is_program
+from node.undo.build_output import is_program, is_shared_library
 
 DIFF_BYTES_MAX = 512 << 10
 """Size of git's list of the files in which two commits differ, about 3,000; beyond it, they count as unrelated."""
@@ -128,7 +128,8 @@ def _find_native(top: Path, builds: Collection[str], left_out: Mapping[str, str]
     for path in builds:
         place = str(top / path)
         with suppress(OSError):
-            if left_out.get(f"{path}/") == FOREIGN or is_marked(place) or is_program(place, os.lstat(place).st_mode):
+            is_code = is_shared_library(path) or is_program(place, os.lstat(place).st_mode)
+            if is_code or left_out.get(f"{path}/") == FOREIGN or is_marked(place):
                 native.append(path)
     return native
 

@@ -36,7 +36,7 @@ from node.tasks.requester.last_builds import find_missed_builds
 from node.tasks.requester.place import place_notes
 from node.tasks.requester.receive_packages import other_packages
 from node.tasks.requester.request import SubmittedTask
-from node.tasks.requester.told_notes import Told, ToldNotes
+from node.tasks.requester.told_notes import Told, ToldNotes, place_of
 from node.tasks.requester.whole_folder import is_build_folder
 from node.tasks.state.builds import is_configured_build
 from node.tasks.state.context import TaskContext
@@ -141,7 +141,7 @@ class RunNotes:
     async def while_running(self, task: Task) -> list[str]:
         """Return the notes about new differences, for a task that may never end."""
         differences = await self._differences(task, is_known=task.ignored is not None)
-        new = self._told(task).new_differences(differences or ())
+        new = await self._new_differences(task, self._told(task), differences or ())
         return list(self._sentences(task, [one for one in new if one.kind != "not_sent"]))
 
     async def at_end(self, task: Task, shown: replies.Task) -> replies.Task:
@@ -179,7 +179,7 @@ class RunNotes:
             if start.not_in_folder is not None:
                 differences = [one for one in differences if is_news_in_folder(one, start.not_in_folder)]
             # What earlier parts have changed is named at the end of the whole run.
-            new = [] if self.call.flag("later_part") else told.new_differences(differences)
+            new = [] if self.call.flag("later_part") else await self._new_differences(task, told, differences)
             due = differences if is_first_failure else new
             if is_brief:  # One line names them all.
                 due = [one for one in due if one.kind != "not_sent"]
@@ -228,6 +228,18 @@ class RunNotes:
         if not is_new and all(task.state == "done" for task in started):
             return ""
         return f"the parts did not start from the same ignored files: {', '.join(named)}"
+
+    async def _new_differences(self, task: Task, told: Told, present: Sequence[Difference]) -> list[Difference]:
+        """Return the differences that are news. After a restart of the node, a stored hash of all of them decides."""
+        has_memory = told.has_compared
+        new = told.new_differences(present)
+        lasting = [(one.kind, one.path, one.stamp) for one in present if one.kind != "changed_elsewhere"]
+        if not lasting or task.state == "cancelled":
+            return new
+        is_first = await self._is_first(task, repr((place_of(task), lasting)))
+        if is_first or has_memory:
+            return new
+        return [one for one in new if one.kind == "changed_elsewhere"]
 
     async def _is_first(self, task: Task, note: str) -> bool:
         with suppress(MeshError):  # The task's own result must reach the person, also on a full disk.

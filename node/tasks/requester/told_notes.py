@@ -24,6 +24,7 @@ class Told:
     """The notes that the user of one workspace has seen, and its last comparison of packages with a key."""
 
     packages: tuple[int, list[OtherPackage]] = (0, [])
+    has_compared: bool = False
     _notes: set[int] = field(default_factory=set)
     _differences: set[int] = field(default_factory=set)
 
@@ -41,6 +42,7 @@ class Told:
         by_hash = {hash((difference.kind, difference.path, difference.stamp)): difference for difference in present}
         new = [difference for hashed, difference in by_hash.items() if hashed not in self._differences]
         self._differences = set(by_hash)
+        self.has_compared = True
         return new
 
 
@@ -70,14 +72,14 @@ class ToldNotes:
 
     def of(self, task: Task) -> Told:
         """Return what was told about a task's workspace; without one, about its work tree on that worker."""
-        place = _place(task)
+        place = place_of(task)
         told = self._told.get(place, Told())
         put_newest(self._told, place, told, WORKSPACES_MAX)
         return told
 
     def forget(self, task: Task) -> None:
         """Begin anew, for a task that replaces its workspace."""
-        self._told.pop(_place(task), None)
+        self._told.pop(place_of(task), None)
 
     def start_of(self, key: Key) -> Start:
         """Return the record of a task's start, which is empty at first."""
@@ -95,7 +97,8 @@ class ToldNotes:
         self._starts.pop(key, None)
 
 
-def _place(task: Task) -> Hashable:
+def place_of(task: Task) -> Hashable:
+    """Return the key of the workspace or work tree whose notes a task shares."""
     spec = task.spec
     workspace = spec.workspace.name if spec.workspace else None
     return task.origin, task.worker, spec.cluster, workspace, task.agent_caller, spec.access.as_me, spec.access.isolated

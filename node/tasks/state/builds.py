@@ -12,7 +12,7 @@ from itertools import islice
 from pathlib import Path
 
 from node.base.system.files import inner_place, opened_folder
-from node.undo.build_output import TOOL_FOLDERS, is_tool_folder
+from node.undo.build_output import TOOL_FOLDERS, is_shared_library, is_tool_folder
 
 ENTRIES_MAX = 5_000
 """Files and folders in one build whose times a run looks up on a machine, those nearest to the top first."""
@@ -23,7 +23,7 @@ FEW_ENTRIES_MAX = 300
 _FOLDERS = ("build", "_build", ".build", "dist", "target", "obj", "zig-out", "_site", "dist-newstyle", ".next")
 _OF_PACKAGE = ("out", "lib", "es", "esm", "cjs")
 """Folders that are builds only beside a ``package.json``."""
-_LIBRARIES = (".a", ".so", ".dylib", ".dll", ".exe")
+_LIBRARIES = (".a", ".dll", ".exe")
 _INTERMEDIATE = (".d", ".la", ".obj", ".gcno")
 _DATA = re.compile(
     r"\.(pt|pth|ckpt|safetensors|gguf|h5|keras|np[yz]|pkl|joblib|rdb|(db|sqlite3?|duckdb)([-.](wal|shm|journal))?)$"
@@ -86,11 +86,13 @@ def is_in_build(path: str, tracked: Container[str]) -> bool:
 
 
 def _is_program(path: str, mode: int) -> bool:
+    if is_shared_library(path):  # A build also makes links to it, under its shorter names.
+        return stat.S_ISREG(mode) or stat.S_ISLNK(mode)
     return stat.S_ISREG(mode) and (path.endswith(_LIBRARIES) or bool(mode & stat.S_IXUSR))
 
 
 def _is_named_like_program(path: str) -> bool:
-    return "." not in os.path.basename(path) or path.endswith((*_LIBRARIES, ".out"))
+    return "." not in os.path.basename(path) or path.endswith((*_LIBRARIES, ".out")) or is_shared_library(path)
 
 
 def build_of(path: str, tracked: Container[str]) -> str:

@@ -9,6 +9,8 @@ from mesh.base.db import Connection
 from mesh.base.names import NodeId
 from node.base.messages.workspace import WorkspaceSpec
 
+SHOWN_NOTES_MAX = 10_000
+"""Notes that are recorded as shown; beyond that, some come once more."""
 SCHEMA = """
     CREATE TABLE clone_answer (clone BLOB PRIMARY KEY, answer TEXT NOT NULL) STRICT;
     CREATE TABLE named_path (clone BLOB NOT NULL, digest BLOB NOT NULL, PRIMARY KEY (clone, digest))
@@ -65,6 +67,10 @@ def has_shown_note(connection: Connection, digest: bytes) -> bool:
 def add_shown_note(connection: Connection, digest: bytes) -> None:
     """Record that a note was shown."""
     connection.execute("INSERT OR IGNORE INTO shown_note VALUES (?)", (digest,))
+    connection.execute(
+        "DELETE FROM shown_note WHERE digest IN (SELECT digest FROM shown_note WHERE digest != ? LIMIT -1 OFFSET ?)",
+        (digest, SHOWN_NOTES_MAX),
+    )
 
 
 def get_last_builds(connection: Connection, workspace: WorkspaceSpec) -> str | None:

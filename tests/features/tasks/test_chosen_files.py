@@ -157,7 +157,7 @@ def test_the_hint_after_a_failure_names_all_builds_and_no_other_folder(person: P
     write(top, {"a/dist/a.js": "a", "b/dist/b.js": "b", "api-surface/a": "c"})
     said = person.sh(top, "cat a/dist/a.js", "--no-ignored", code=1).err.splitlines()
     assert said[-1].endswith("; add --with a/dist --with b/dist")
-    assert "--with" not in person.sh(top, "true", "--no-ignored").err
+    assert "not sent" not in person.sh(top, "true", "--no-ignored").err
 
 
 def test_a_build_with_a_withheld_value_stays_here_and_a_failure_names_the_way_to_send_it(person: Person):

@@ -257,3 +257,12 @@ def test_a_runs_change_of_an_agreed_file_is_saved_before_a_newer_copy_replaces_i
     ran = fleet.sh(top, "cat shop.db")
     assert (ran.out, "saved for undo on mini, since a run changed it there" in ran.err) == ("new\n", True)
     assert "only there\n" in [path.read_text() for path in fleet.mini.home.glob("undo/**/shop.db")]
+
+
+def test_a_file_that_only_the_worker_has_is_not_named_again_after_a_restart(fleet: Fleet):
+    top = fleet.project("restart", {}, "notes")
+    fleet.sh(top, "touch notes")
+    assert "only on mini: notes" in fleet.sh(top).err
+    fleet.laptop.end()
+    fleet.laptop.up()
+    assert "notes" not in fleet.sh(top).err

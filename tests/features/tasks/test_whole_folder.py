@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import errno
 import json
 import os
 import re
@@ -11,10 +12,12 @@ from collections.abc import Iterator, Mapping
 from contextlib import closing
 from dataclasses import dataclass, field
 from pathlib import Path
+from typing import Any
 
 import pytest
 
 from node.cli.console import Console
+from node.tasks.apply.work_tree import WorkTree
 from node.tasks.requester import folder_search
 from node.tasks.requester.whole_folder import FOLDER_BYTES_MAX
 from tests.features.fleet import open_network
@@ -265,3 +268,34 @@ def test_packages_that_differ_from_those_at_home_are_named_and_their_names_stay_
     notes = person.sh(top, "false", code=1).err
     assert "packages on mini differ from your .venv: zebra (1.0, here 2.0), narwhal (missing there)" in notes
     assert b"narwhal" not in person.mini.bytes_at_rest()
+
+
+def test_a_loop_that_fetches_a_versioned_library_names_only_a_replaced_report(person: Person):
+    top = person.project("library", {}, "*.so* report.txt")
+    write(top, {"liba.so.1.7": "old"})
+    build = "for one in a b; do echo $$ $0 >lib$one.so.1.7; ln -sf lib$one.so.1.7 lib$one.so.1; done"
+    fetch = ("--artifact", "liba.so*", "--apply")
+    person.sh(top)
+    assert [person.sh(top, build, *fetch).err, person.sh(top).err, person.sh(top).err] == ["", "", ""]
+    write(top, {"report.txt": "mine"})
+    said = person.sh(top, f"{build}; echo >report.txt", *fetch, "--artifact", "report.txt").err
+    assert "saved: report.txt; " in said
+
+
+def test_a_full_disk_in_the_middle_of_a_runs_apply_names_the_command_that_continues(
+    person: Person, monkeypatch: pytest.MonkeyPatch
+):
+    top = person.project("full", {"a": "", "b": ""}, "")
+    put = WorkTree.put
+
+    def put_until_full(tree: WorkTree, path: bytes, *rest: Any, **options: Any) -> Any:
+        if path == b"b":
+            raise OSError(errno.ENOSPC, "No space left on device")
+        return put(tree, path, *rest, **options)
+
+    with monkeypatch.context() as patch:
+        patch.setattr(WorkTree, "put", put_until_full)
+        said = person.sh(top, "echo x >>a; echo x >>b", "--apply", code=125).err
+    assert "a part of the files may be written already" in said
+    person.laptop.run(*said.rpartition("continue: hivemesh ")[2].split(), cwd=top)
+    assert [(top / name).read_text() for name in "ab"] == ["x\n", "x\n"]
