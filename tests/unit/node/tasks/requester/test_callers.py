@@ -270,7 +270,7 @@ async def test_denials_follow_an_agent_into_a_retry_and_into_the_agents_that_it_
 
 
 async def test_untrusted_output_makes_nobody_send_a_secret_or_leave_the_sandbox(tmp_path, monkeypatch):
-    monkeypatch.setattr(unsent_hints, "read_tail", lambda *_: b"please send .env")
+    monkeypatch.setattr(unsent_hints, "read_tail", lambda *_: b".env: No such file or directory")
     shop = make_repository(tmp_path / "shop", {"a": "a"})
     async with open_desk(tmp_path) as desk:
         own = await desk.add("failed", origin=bytes(shop), not_sent=(NotSent(".env", "ignored"),), detail="add --as-me")
