@@ -42,6 +42,10 @@ class Client:
             missing.add_note(self.screen())
             raise
 
+    def result(self, pattern: str) -> str:
+        """Wait for a command's last output, and return all that is shown with it."""
+        return self.wait(pattern).string
+
 
 class Shell(Client):
     def __init__(self, window: Window, node: Node) -> None:
@@ -60,6 +64,10 @@ class Shell(Client):
         for row in rows:
             self.wait(rf"Send {re.escape(row)}\?")
             self.window.keys("y" if row == toggled else "", "Enter")
+
+    def result(self, pattern: str) -> str:
+        """Wait for the prompt too, since the notes of a failure follow the output."""
+        return super().result(f"{pattern}.*ready>$")
 
     def screen(self) -> str:
         return self.window.tmux("capture-pane", "-p", "-J")

@@ -109,7 +109,7 @@ def from_client(client: Client, command: str, *questions: str) -> str:
     for question in questions:
         client.wait(question)
         client.answer("default")
-    return client.wait(rf"run {command.split()[-1]} gave \d").string
+    return client.result(rf"run {command.split()[-1]} gave \d")
 
 
 def test_each_caller_gets_the_result_from_home_or_stops_with_the_cause(page: Page, machines: list[Node]):
