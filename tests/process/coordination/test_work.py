@@ -7,6 +7,7 @@ import json
 import os
 import re
 import shutil
+import socket
 import subprocess
 import sys
 from collections.abc import Iterator
@@ -154,7 +155,7 @@ def test_a_command_runs_elsewhere_in_one_call_as_it_does_here(session: Session):
     assert (there["name"], there["exit_code"]) == ("mini", here.returncode)
     assert there["output"] == here.stdout[-OUTPUT_BYTES_MAX:]
     assert there["cut"].startswith(f"{len(here.stdout) - OUTPUT_BYTES_MAX} earlier bytes")
-    assert any("because an agent started it" in note for note in there["notes"])
+    assert "limits of this task" not in str(there), "no limit has ended it"
     assert session.refused("work.run", command="true", codex_sandbox="read-only")["reason"] == "read_only"
     assert ask_machines(control_address(find_home(str(session.node.home), {}))) == ["mini"]
 
@@ -201,7 +202,13 @@ def test_a_script_elsewhere_meets_the_files_that_the_agents_sandbox_closes(sessi
 
 def test_the_sandbox_of_claude_code_keeps_its_tasks_offline(session: Session):
     def is_offline() -> bool:
-        return "session is offline" in str(session.call("work.run", command="true", on="mini")["notes"])
+        """Ask the sandbox's proxy for a private address, which it refuses either way, and read the reason."""
+        with socket.create_server(("127.0.0.1", 0)) as server:
+            place = f"127.0.0.1:{server.getsockname()[1]}"
+            fetch = f"import urllib.request; urllib.request.urlopen('http://{place}', timeout=10)"
+            there = str(session.tool("run", command=f'no_proxy= NO_PROXY= python3 -c "{fetch}"', on="mini"))
+        assert "HTTP Error 403" in there
+        return f"the task has no internet, so {place} was refused" in there
 
     assert not is_offline()
     (session.folder / ".claude").mkdir()
