@@ -490,6 +490,7 @@ def test_words_become_the_arguments_the_node_checks(tmp_path, monkeypatch):
                     "asks": False,
                     "timeout": "2h",
                     "shell": [f"PATH={os.environ['PATH']}"],
+                    "git_variables": [],
                     "variables": ["PATH", "API_KEY", "HIVEMESH_HOME"],
                     **notes,
                 },
