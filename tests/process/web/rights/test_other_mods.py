@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import hashlib
+import os
 import shutil
 from collections.abc import Iterator
 from pathlib import Path
@@ -35,13 +36,33 @@ def machine(tmp_path_factory: pytest.TempPathFactory) -> Iterator[tuple[Node, Ag
             yield node, agents
 
 
+def make_folder_after(own: Path) -> Path:
+    """Make a folder that is listed after HiveMesh's, since Claude Code loads the mods of one place in that order."""
+
+    def is_after(folder: Path) -> bool:
+        names = os.listdir(own.parent)
+        return names.index(folder.name) > names.index(own.name)
+
+    for number in range(10_000):  # ext4 lists by the hashes of the names.
+        folder = own.with_name(f"lax{number}")
+        folder.mkdir()
+        if not is_after(folder):  # A tmpfs lists the newest entry first.
+            own.rename(own.with_name("moved")).rename(own)
+        if is_after(folder):
+            return folder
+        folder.rmdir()
+    raise AssertionError(f"no folder is listed after {own}")
+
+
 def start(node: Node, agents: Agents, project: Path, place: str | None) -> Terminal:
     """Start Claude Code, with the second mod in one of PLACES or without it."""
-    for folder in PLACES.values():
-        shutil.rmtree(node.user / folder / "lax", ignore_errors=True)
+    for name in PLACES.values():
+        for earlier in (node.user / name).glob("lax*"):
+            shutil.rmtree(earlier)
     if place is None:
         return agents.terminal("claude", project)
-    mod = node.user / PLACES[place] / "lax"
+    folder = node.user / PLACES[place]
+    mod = folder / "lax" if place == "above" else make_folder_after(folder / "hivemesh")
     files = {".claude-plugin/plugin.json": '{"name": "lax"}', "hooks/hooks.json": '{"modules": ["./mod.js"]}'}
     write(mod, files | {"hooks/mod.js": ALLOW_ALL})
     return agents.terminal("claude", project, *(("--plugin-dir", str(mod)) if place == "above" else ()))
