@@ -138,8 +138,12 @@ def _set_head(git_dir: Path, checkout: CheckoutState) -> None:
 
 
 def _set_refs(git_dir: Path, checkout: CheckoutState, snapshot: str) -> None:
-    with suppress(OSError):
+    try:
         create_refs(git_dir, checkout.refs, snapshot)
+    except OSError:
+        # A base branch that stayed at an older commit would give a wrong diff. A submodule only lacks the ref.
+        if not checkout.path:
+            raise
     commits = {ref.name: ref.commit.hex() for ref in checkout.refs}
     branches = {name.encode(): commit for name, commit in commits.items() if BRANCH_NAME.fullmatch(name)}
     if checkout.head and checkout.branch.ref:
