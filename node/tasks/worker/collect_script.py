@@ -167,7 +167,7 @@ add_listed() {
     return 1
 }
 
-# Whether a commit is the requester's HEAD or one of its base branches.
+# Checks for the requester's HEAD or one of its base branches.
 is_requesters() {
     case " $began $bases " in *" $1 "*) return 0 ;; esac
     return 1
