@@ -20,8 +20,8 @@ from node.base.messages.access import Ports
 from node.base.messages.ignored import IgnoredFiles
 from node.base.messages.output import LeftOutput
 from node.base.messages.tasks import AnswerRecords
-from node.tasks.requester.clone_answer import CloneAnswer, Machines, decode_answer, encode_answer
-from node.tasks.requester.merge_answers import with_noes
+from node.tasks.requester.files.clone_answer import CloneAnswer, Machines, decode_answer, encode_answer
+from node.tasks.requester.files.merge_answers import with_noes
 from node.tasks.state import clone_tables
 from node.tasks.state.store import DETAILS_BYTES_MAX, encode_optional, encode_rows
 from node.tasks.state.task import AnyMachine, NotSentRows

@@ -34,8 +34,10 @@ from node.sessions.transcripts.workspace import read_place
 from node.tasks.policy import TOO_LONG
 from node.tasks.requester.attached_runs import AttachedRuns, waiting_agent
 from node.tasks.requester.caller_pace import CallerPace
-from node.tasks.requester.change_answer import show_or_change
-from node.tasks.requester.clone_question import as_me_question
+from node.tasks.requester.files.change_answer import show_or_change
+from node.tasks.requester.files.clone_question import as_me_question
+from node.tasks.requester.files.sent_list import list_sent
+from node.tasks.requester.files.tree_consent import check_strangers
 from node.tasks.requester.given_up import GivenUpTasks
 from node.tasks.requester.live_runs import LiveRuns
 from node.tasks.requester.notifier import Notifier
@@ -45,10 +47,8 @@ from node.tasks.requester.recipients import require_recipient
 from node.tasks.requester.request import RunRequest, SubmittedTask
 from node.tasks.requester.resume import FollowUp
 from node.tasks.requester.run_notes import RunNotes
-from node.tasks.requester.sent_list import list_sent
 from node.tasks.requester.told_notes import ToldNotes
 from node.tasks.requester.tracker import CANCEL_WAIT_S
-from node.tasks.requester.tree_consent import check_strangers
 from node.tasks.requester.validate import checked_ports
 from node.tasks.result_handlers import EditGate, apply_artifacts, apply_change, folder_of_call, show_change
 from node.tasks.service import Tasks, may_read_task
@@ -375,7 +375,7 @@ class TaskHandlers:
             return shown | {"hint": way_to_make_folder(task, self._run_like(call, task))}
         if task.state != "failed" or call.agent is not None:
             return shown
-        from node.tasks.requester.unsent_hints import missing_build, sandbox_tip, take_as_me_offer, unsent_hint
+        from node.tasks.requester.files.unsent_hints import missing_build, sandbox_tip, take_as_me_offer, unsent_hint
 
         if build := missing_build(self.tasks.context, task):
             way = way_to_make_folder(task, self._run_like(call, task), build)

@@ -15,7 +15,7 @@ from pathlib import Path
 import trio
 
 from node.base.git.command import Git
-from node.tasks.requester.ignored_here import find_unsent, list_ignored
+from node.tasks.requester.files.ignored_here import find_unsent, list_ignored
 from node.tasks.state.differences import compare
 from node.tasks.state.ignored_files import Hashes
 from node.tasks.worker.workspace.ignored import read_ignored, record_ignored

@@ -17,7 +17,7 @@ from pathlib import Path
 
 import pytest
 
-from node.tasks.requester import clone_question
+from node.tasks.requester.files import clone_question
 from tests.browser.clients import CLIENTS, Client, open_client
 from tests.browser.fleet import start_machines
 from tests.browser.page import AXE, Page

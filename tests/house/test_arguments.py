@@ -19,7 +19,7 @@ READERS = ("flag", "text", "texts", "optional_text", "integer", "optional_intege
 OF_OTHER_OPERATIONS = {
     "cluster_handlers.py": {"add", "remove"},
     "handlers.py": {"input", "say", "logs", "wait", "task", "list_tasks"},
-    "requester/change_answer.py": {"show_or_change"},
+    "requester/files/change_answer.py": {"show_or_change"},
     "result_handlers.py": {"apply_artifacts", "_write_received", "_refuse_unless_kept"},
     "several/handlers.py": {"follow"},
     "step/step_socket.py": {"run_step_socket"},

@@ -9,13 +9,13 @@ from pathlib import Path
 from types import SimpleNamespace
 from typing import Any
 
-from node.tasks.requester.clone_answer import asked_id, load_answer
-from node.tasks.requester.file_rule import Kind, Use, goes
+from node.tasks.requester.files.clone_answer import asked_id, load_answer
+from node.tasks.requester.files.file_rule import Kind, Use, goes
 from node.tasks.state.store import TaskStore
 from tests.released.installation import V0_9_0
 from tests.released.wheels import built
 from tests.unit.node.migrations.test_tasks_db import migrated
-from tests.unit.node.tasks.test_file_rule import MACHINES
+from tests.unit.node.tasks.requester.files.test_file_rule import MACHINES
 
 SECRETS = [".env", "log/app.3.log", "caf\udce9.db"]
 # 0.9.0 stores random answers, also in the forms of 0.3.0 and 0.4.0, and says how it reads them.
@@ -23,7 +23,7 @@ RELEASE = """
 import json, random, sys, trio
 from types import SimpleNamespace
 from mesh.base.codec import encode
-from node.tasks.requester import clone_answer as old
+from node.tasks.requester.files import clone_answer as old
 
 nodes, secrets = json.load(sys.stdin)
 nodes = [bytes.fromhex(node) for node in nodes]

@@ -14,11 +14,11 @@ import trio
 from mesh.base.errors import MeshError, OurFault, Refused
 from node.base.git.repository import Repository, find_repository
 from node.base.git.snapshot import Snapshot, take_snapshot
-from node.tasks.requester.denied_paths import find_denied
-from node.tasks.requester.file_consent import FileConsent, list_fleet
-from node.tasks.requester.find_private import is_private_file
+from node.tasks.requester.files.denied_paths import find_denied
+from node.tasks.requester.files.file_consent import FileConsent, list_fleet
+from node.tasks.requester.files.find_private import is_private_file
+from node.tasks.requester.files.tree_consent import agreed_snapshot
 from node.tasks.requester.received_objects import copy_missing
-from node.tasks.requester.tree_consent import agreed_snapshot
 from node.tasks.state.context import TaskContext
 from node.tasks.state.ref_store import open_store
 

@@ -25,10 +25,10 @@ from node.jobs.branch.refs import JobRefs
 from node.jobs.state.job import Job
 from node.tasks.apply.merge import MERGE_SINCE
 from node.tasks.apply.objects import open_scratch
-from node.tasks.requester.denied_paths import denied_in_job
-from node.tasks.requester.file_consent import FileConsent, list_fleet
+from node.tasks.requester.files.denied_paths import denied_in_job
+from node.tasks.requester.files.file_consent import FileConsent, list_fleet
+from node.tasks.requester.files.tree_consent import agreed_snapshot, check_setup
 from node.tasks.requester.received_objects import copy_missing
-from node.tasks.requester.tree_consent import agreed_snapshot, check_setup
 from node.tasks.state.context import TaskContext
 
 NAMED_MAX = 8

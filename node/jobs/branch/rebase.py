@@ -11,7 +11,7 @@ from node.jobs.branch.inspection import listed
 from node.jobs.branch.target import Target, find_target
 from node.jobs.state.update import Update
 from node.tasks.apply.objects import Entry, Objects, Signature, conflict_paths, open_scratch
-from node.tasks.requester.clone_answer import load_answer
+from node.tasks.requester.files.clone_answer import load_answer
 from node.tasks.requester.received_objects import copy_missing
 
 

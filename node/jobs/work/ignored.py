@@ -10,8 +10,8 @@ from pathlib import Path
 
 from mesh.base.errors import MeshError
 from node.jobs.branch.base import named
-from node.tasks.requester.ignored_here import list_ignored, settings_first
-from node.tasks.requester.private_files import is_log
+from node.tasks.requester.files.ignored_here import list_ignored, settings_first
+from node.tasks.requester.files.private_files import is_log
 from node.tasks.state.context import TaskContext
 from node.tasks.state.ignored_files import OF_EDITOR, is_of_editor
 from node.undo.build_output import TOOL_FOLDERS, is_tool_file, is_tool_folder

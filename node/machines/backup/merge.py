@@ -25,8 +25,8 @@ from node.base.storage.checksummed import read_object, write_object
 from node.base.storage.restore_mark import STARTS_MAX, RestoreMark, read_mark, write_mark
 from node.base.storage.restore_swap import MARK, copy_private
 from node.machines.backup.copies import Standing, opened, public_key_in, standing_of
-from node.tasks.requester.clone_answer import decode_answer, encode_answer
-from node.tasks.requester.merge_answers import with_noes
+from node.tasks.requester.files.clone_answer import decode_answer, encode_answer
+from node.tasks.requester.files.merge_answers import with_noes
 from node.tasks.state import clone_tables
 from node.tasks.state import store as task_store
 from node.tasks.state.task import REQUESTED, WORKED, folder_name, with_end

@@ -29,7 +29,7 @@ from node.base.git.repository import Repository
 from node.tasks.apply.merge import TreeMerge
 from node.tasks.apply.plan import FileChange, MergePlan, runs_later
 from node.tasks.apply.work_tree import FileChanged, FileStamp, SameFiles, WorkTree, fold_case, open_for_writing
-from node.tasks.requester.private_files import is_log
+from node.tasks.requester.files.private_files import is_log
 from node.tasks.state.set_aside import copy_json, keep_only_copies
 from node.undo.loss import Loss
 from node.undo.own_writes import own_writes

@@ -28,12 +28,12 @@ from node.base.messages.extra_files import shown_path, stored_path
 from node.base.system.files import read_plain
 from node.tasks.agent.config import load_config
 from node.tasks.apply.objects import GITLINK, LINK, Objects
-from node.tasks.requester.extra_listing import Listing
-from node.tasks.requester.ignored_here import SETTINGS_FORMATS, list_ignored
-from node.tasks.requester.private_files import Origin, has_private_name, is_database, judge
-from node.tasks.requester.secret_values import find_secret_values
-from node.tasks.requester.tracked_files import TrackedFiles, read_blob_id
-from node.tasks.requester.withheld_copies import NAMESAKE, SEARCHED_BYTES_MAX, SECRET, WithheldFiles, has_values
+from node.tasks.requester.files.extra_listing import Listing
+from node.tasks.requester.files.ignored_here import SETTINGS_FORMATS, list_ignored
+from node.tasks.requester.files.private_files import Origin, has_private_name, is_database, judge
+from node.tasks.requester.files.secret_values import find_secret_values
+from node.tasks.requester.files.tracked_files import TrackedFiles, read_blob_id
+from node.tasks.requester.files.withheld_copies import NAMESAKE, SEARCHED_BYTES_MAX, SECRET, WithheldFiles, has_values
 from node.tasks.state.context import TaskContext
 from node.tasks.state.task import Task
 from node.undo.build_output import TOOL_FOLDERS

@@ -53,7 +53,7 @@ from node.tasks.agent.denials import (
 )
 from node.tasks.agent.denied_hosts import closes_host
 from node.tasks.agent.logins import login_folder
-from node.tasks.requester.extra_files import git_for
+from node.tasks.requester.files.extra_files import git_for
 from node.tasks.state.context import TaskContext
 from node.tasks.state.task import WORKED, Task
 from node.tasks.state.terminal_spec import agent_of

@@ -15,7 +15,7 @@ from node.base.git.repository import Repository, find_repository
 from node.base.operations.questions import NO_ANSWERS, YES, Answers, Question
 from node.base.peers.machine_names import title
 from node.base.peers.rights import needs_yes_to_receive, receives_command
-from node.tasks.requester.clone_answer import load_answer
+from node.tasks.requester.files.clone_answer import load_answer
 from node.tasks.state.context import TaskContext
 from node.tasks.state.task import Task
 

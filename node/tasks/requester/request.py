@@ -20,8 +20,8 @@ from node.base.messages.tasks import FOLDER_BYTES_MAX, TtySpec
 from node.base.messages.terminals import TerminalSpec
 from node.base.operations.caller import CallingAgent
 from node.base.operations.questions import NO_ANSWERS, Answers
-from node.tasks.requester.file_rule import Use
-from node.tasks.requester.whole_folder import WholeFolder
+from node.tasks.requester.files.file_rule import Use
+from node.tasks.requester.files.whole_folder import WholeFolder
 from node.tasks.state.differences import Files
 from node.tasks.state.task import Key, Task
 

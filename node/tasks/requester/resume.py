@@ -32,16 +32,16 @@ from node.base.system.remove import remove_folder, removed_on_failure
 from node.tasks.requester.agent_config import with_earlier_config
 from node.tasks.requester.agent_limits import limited_task
 from node.tasks.requester.auto_setup import FurtherFiles, plan_setup
-from node.tasks.requester.clone_options import usable_paths
-from node.tasks.requester.declined_files import check_files
-from node.tasks.requester.extra_files import list_again
+from node.tasks.requester.files.clone_options import usable_paths
+from node.tasks.requester.files.declined_files import check_files
+from node.tasks.requester.files.extra_files import list_again
+from node.tasks.requester.files.tree_consent import check_strangers
 from node.tasks.requester.recipients import origin_of, require_recipient
 from node.tasks.requester.request import RunRequest
 from node.tasks.requester.retry import check_variables_given
 from node.tasks.requester.send_pack import sent_tree
 from node.tasks.requester.submit import TaskSubmitter, make_folder
 from node.tasks.requester.tracker import TaskTracker
-from node.tasks.requester.tree_consent import check_strangers
 from node.tasks.requester.workspace import with_workspace
 from node.tasks.state.agent_spec import AgentRequest, check_prompt, checked_agent_request
 from node.tasks.state.context import TaskContext

@@ -17,7 +17,7 @@ from node.base.system.open_at import inode_of
 from node.base.system.remove import remove_folder, removed_on_failure
 from node.tasks.requester.agent_config import with_earlier_config
 from node.tasks.requester.agent_limits import limited_task
-from node.tasks.requester.declined_files import check_files
+from node.tasks.requester.files.declined_files import check_files
 from node.tasks.requester.placement import Placement
 from node.tasks.requester.recipients import origin_of, require_recipient
 from node.tasks.requester.send_pack import sent_tree

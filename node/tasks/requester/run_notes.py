@@ -23,21 +23,21 @@ from node.base.git.repository import find_repository
 from node.base.messages.ignored import IgnoredFiles
 from node.base.operations.call import Call
 from node.base.operations.protocol import NOTE
-from node.tasks.requester.clone_answer import is_first_note
-from node.tasks.requester.folder_notes import BY_RULE, is_news_in_folder, not_sent_notes
-from node.tasks.requester.ignored_here import (
+from node.tasks.requester.files.clone_answer import is_first_note
+from node.tasks.requester.files.folder_notes import BY_RULE, is_news_in_folder, not_sent_notes
+from node.tasks.requester.files.ignored_here import (
     artifact_test,
     find_unsent,
     list_ignored,
     looks_like_settings,
     settings_first,
 )
+from node.tasks.requester.files.whole_folder import is_build_folder
 from node.tasks.requester.last_builds import find_missed_builds
 from node.tasks.requester.place import place_notes
 from node.tasks.requester.receive_packages import other_packages
 from node.tasks.requester.request import SubmittedTask
 from node.tasks.requester.told_notes import Told, ToldNotes, place_of
-from node.tasks.requester.whole_folder import is_build_folder
 from node.tasks.state.builds import is_configured_build
 from node.tasks.state.context import TaskContext
 from node.tasks.state.differences import Difference, Files, OtherPackage, compare, compare_parts

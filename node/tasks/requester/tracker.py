@@ -53,7 +53,7 @@ from node.base.system.free_space import DISK_FREE_BYTES_MIN, RESERVE_BYTES
 from node.tasks.agent.config import CONFIG
 from node.tasks.executor.output_log import LogWriter
 from node.tasks.requester.caller_pace import CallerPace, has_caller
-from node.tasks.requester.declined_files import check_files
+from node.tasks.requester.files.declined_files import check_files
 from node.tasks.requester.import_result import import_with_artifacts
 from node.tasks.requester.receive_output import OutputReceiver, ResultDownload
 from node.tasks.requester.recipients import NOT_TRUSTED, check_waiting_task

@@ -25,8 +25,8 @@ from node.base.operations.questions import Question
 from node.base.system.inotify import FolderWatches
 from node.tasks.gc import delete_early, has_only_copy
 from node.tasks.handlers import TaskHandlers
-from node.tasks.requester.extra_files import git_for
-from node.tasks.requester.extra_listing import Listing
+from node.tasks.requester.files.extra_files import git_for
+from node.tasks.requester.files.extra_listing import Listing
 from node.tasks.requester.request import RunRequest
 from node.tasks.requester.tracker import CANCEL_WAIT_S
 from node.tasks.service import Tasks

@@ -21,9 +21,9 @@ from node.base.peers.asking import ask
 from node.base.peers.on_demand import is_reachable
 from node.base.peers.purposes import PURPOSE_SESSION_ENDED
 from node.base.system.cache import remove_aside
-from node.tasks.requester.declined_files import in_tree
-from node.tasks.requester.extra_files import source_of
-from node.tasks.requester.file_rule import takes_folder
+from node.tasks.requester.files.declined_files import in_tree
+from node.tasks.requester.files.extra_files import source_of
+from node.tasks.requester.files.file_rule import takes_folder
 from node.tasks.requester.tracker import TaskTracker
 from node.tasks.state.clone_tables import Deletion, add_deletions, pending_deletions, remove_deletion
 from node.tasks.state.context import TaskContext

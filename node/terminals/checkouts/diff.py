@@ -15,7 +15,7 @@ import trio
 
 from node.base.git.command import GitFailed
 from node.base.projects.work_tree import WorkTree
-from node.tasks.requester.find_private import is_private_file
+from node.tasks.requester.files.find_private import is_private_file
 from node.terminals.checkouts.private_repository import CheckoutGit, PrivateRepository
 
 _FILE_START = re.compile(rb"^(?=diff --git )", re.MULTILINE)

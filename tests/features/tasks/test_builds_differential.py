@@ -14,7 +14,7 @@ from pathlib import Path
 import pytest
 
 from node.base.pieces import LARGE_FILE_BYTES
-from node.tasks.requester import extra_store
+from node.tasks.requester.files import extra_store
 from tests.effort import soak_only
 from tests.features.tasks.test_whole_folder import Person, machines, person
 from tests.support.fakes.trees import write

@@ -21,7 +21,7 @@ from tests.features.tasks.test_chosen_files import AGENT, has_trace
 from tests.features.tasks.test_whole_folder import Person, person
 from tests.process.nodes import Node, git, until
 from tests.support.fakes.trees import write
-from tests.unit.node.tasks.requester.test_whole_folder_choice import put, tarred, zipped
+from tests.unit.node.tasks.requester.files.test_whole_folder_choice import put, tarred, zipped
 
 __all__ = ["person"]
 READER = AGENT.replace(

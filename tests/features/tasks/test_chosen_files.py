@@ -11,7 +11,7 @@ from pathlib import Path
 import pytest
 
 from node.base.git.untracked import UNTRACKED_BYTES_MAX
-from node.tasks.requester.withheld_copies import SEARCHED_BYTES_MAX
+from node.tasks.requester.files.withheld_copies import SEARCHED_BYTES_MAX
 from node.tasks.space import declined
 from node.tasks.worker.workspace_parts import WORKSPACE
 from tests.features.fleet import open_network

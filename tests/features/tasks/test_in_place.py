@@ -8,7 +8,7 @@ from pathlib import Path
 
 import pytest
 
-from node.tasks.requester import extra_store
+from node.tasks.requester.files import extra_store
 from tests.features.tasks.test_whole_folder import Person, machines, person
 from tests.process.nodes import until
 from tests.support.fakes.trees import write

@@ -18,8 +18,8 @@ import pytest
 
 from node.cli.console import Console
 from node.tasks.apply.work_tree import WorkTree
-from node.tasks.requester import folder_search
-from node.tasks.requester.whole_folder import FOLDER_BYTES_MAX
+from node.tasks.requester.files import folder_search
+from node.tasks.requester.files.whole_folder import FOLDER_BYTES_MAX
 from tests.features.fleet import open_network
 from tests.process.nodes import Node, Ran, git, repository, until
 from tests.support.fakes.trees import write

@@ -15,7 +15,7 @@ from node.base.messages.space import (
     SessionEnded,
     StoredRow,
 )
-from node.tasks.requester.archive_members import unpack_untrusted
+from node.tasks.requester.files.archive_members import unpack_untrusted
 from tests.fuzz.target import Target
 
 _EXAMPLES = (
@@ -33,7 +33,7 @@ SPACE: dict[str, Target] = {
         lambda data: SPACE_MESSAGES.decode_untrusted(data, bytes_max=CHANNEL_MESSAGE_BYTES_MAX),
         tuple(map(SPACE_MESSAGES.encode, _EXAMPLES)),
     ),
-    "node.tasks.requester.archive_members.unpack_untrusted": Target(
+    "node.tasks.requester.files.archive_members.unpack_untrusted": Target(
         lambda data: unpack_untrusted("a.gz", data), (_TAR, gzip.compress(_TAR, mtime=0), b"PK\x03\x04")
     ),
 }

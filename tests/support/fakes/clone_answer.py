@@ -5,7 +5,7 @@ from __future__ import annotations
 from pathlib import Path
 
 from node.base.git.repository import find_repository
-from node.tasks.requester.clone_answer import changing_answer
+from node.tasks.requester.files.clone_answer import changing_answer
 from node.tasks.state.context import TaskContext
 
 

@@ -276,7 +276,7 @@ ITEMS: dict[str, list[Effect]] = {
     "machines/other_versions.py": [DISMISSES],
     "machines/update/receiver.py": [ONLY_THERE],
     "tasks/agent/prompts.py": [STARTS_TASK],
-    "tasks/requester/clone_question.py": [ONLY_THERE],
+    "tasks/requester/files/clone_question.py": [ONLY_THERE],
     "tasks/requester/given_up.py": [DISMISSES, RETRIES],
     "tasks/worker/approvals.py": [STARTS_TASK],
 }

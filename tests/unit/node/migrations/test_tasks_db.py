@@ -15,7 +15,7 @@ from mesh.base.errors import Damaged
 from mesh.base.names import NodeId, TaskId
 from node.base.messages.tasks import TaskSpec
 from node.migrations.tasks_db import _EarlierOptions
-from node.tasks.requester.clone_answer import CloneAnswer, decode_answer, encode_answer
+from node.tasks.requester.files.clone_answer import CloneAnswer, decode_answer, encode_answer
 from node.tasks.state import clone_tables
 from node.tasks.state.clone_tables import Deletion
 from node.tasks.state.store import SCHEMA, TaskStore

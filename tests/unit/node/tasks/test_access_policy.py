@@ -11,8 +11,8 @@ from node.base.config.run_settings import RunSettings
 from node.base.messages.access import Access
 from node.base.messages.agents import AgentSpec
 from node.tasks.policy import Allow, Ask, Deny, decide
-from node.tasks.requester.clone_answer import CloneAnswer
-from node.tasks.requester.clone_options import with_answer
+from node.tasks.requester.files.clone_answer import CloneAnswer
+from node.tasks.requester.files.clone_options import with_answer
 from node.tasks.requester.request import RunRequest
 from tests.unit.node.tasks.test_policy import SPEC, member
 

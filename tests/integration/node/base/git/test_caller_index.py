@@ -8,13 +8,13 @@ from pathlib import Path
 import pytest
 
 from node.base.git.caller_index import find_caller_index
-from node.tasks.requester.declined_files import check_files
+from node.tasks.requester.files.declined_files import check_files
 from tests.integration.node.base.git.test_repository import find
 from tests.support.fakes.clone_answer import answer_clone
 from tests.support.fakes.desk import AGENT, commit, open_desk, refused
 from tests.support.fakes.private_project import CANARY
 from tests.support.fakes.trees import git, make_repository, write
-from tests.unit.node.tasks.requester.test_file_consent import objects
+from tests.unit.node.tasks.requester.files.test_file_consent import objects
 
 
 async def test_only_an_index_beside_the_own_one_counts_and_no_link(tmp_path: Path):

@@ -43,7 +43,7 @@ from node.machines.backup import clone_guard, create, merge, rights  # noqa: F40
 from node.machines.backup.archive import ArchiveWriter, Entry, read_archive_untrusted, verify
 from node.machines.backup.copies import SCHEMAS, open_mesh
 from node.machines.backup.restore import decide, prepare, set_replaced_aside
-from node.tasks.requester.clone_answer import CloneAnswer, decode_answer, encode_answer
+from node.tasks.requester.files.clone_answer import CloneAnswer, decode_answer, encode_answer
 from node.tasks.state import clone_tables
 from node.tasks.state import store as task_store
 from node.tasks.state.holds import put_holds, read_holds

@@ -397,7 +397,7 @@ async def test_a_file_that_became_a_directory_and_the_reverse_are_applied_and_un
 async def test_a_file_that_the_task_makes_git_ignore_stays_also_through_the_undo(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ):
-    monkeypatch.setattr("node.tasks.requester.clone_options._is_own_run", lambda *_: False)  # As for an agent.
+    monkeypatch.setattr("node.tasks.requester.files.clone_options._is_own_run", lambda *_: False)  # As for an agent.
     async with pair(tmp_path) as p:
         write(p.shop, {"notes.db": "mine\n", "a.txt": "edited\n"})
         before = tree(p.shop)

@@ -70,7 +70,7 @@ async def test_a_filter_counts_although_the_present_branch_lacks_it(tmp_path: Pa
 async def test_the_commits_of_a_task_keep_their_authors_and_on_a_clean_tree_their_ids(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, is_dirty: bool
 ):
-    monkeypatch.setattr("node.tasks.requester.clone_options._is_own_run", lambda *_: False)  # As for an agent.
+    monkeypatch.setattr("node.tasks.requester.files.clone_options._is_own_run", lambda *_: False)  # As for an agent.
     async with pair(tmp_path) as p:
         if is_dirty:
             write(p.shop, {"notes.txt": CANARY})

@@ -74,7 +74,7 @@ async def pair(folder: Path) -> AsyncIterator[Pair]:
 async def test_commits_and_uncommitted_changes_are_returned_on_top_of_the_sent_tree(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ):
-    monkeypatch.setattr("node.tasks.requester.clone_options._is_own_run", lambda *_: False)  # As for an agent.
+    monkeypatch.setattr("node.tasks.requester.files.clone_options._is_own_run", lambda *_: False)  # As for an agent.
     async with pair(tmp_path) as p:
         write(p.shop, {"a.txt": "one\nTWO\nthree\n", "new.txt": "untracked\n"})
         write(p.shop, {"b.txt": "staged\n"})

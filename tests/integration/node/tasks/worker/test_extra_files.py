@@ -7,7 +7,7 @@ import pytest
 from mesh.base.errors import Refused
 from node.base.messages.extra_files import ExtraFiles
 from node.base.operations.caller import CallingAgent, ProcessKey
-from node.tasks.requester import choose_files
+from node.tasks.requester.files import choose_files
 from node.tasks.state.approval_request import waiting_body
 from tests.integration.node.base.git.test_repository import make
 from tests.integration.node.tasks.worker.test_setup_cache import pair

@@ -34,8 +34,8 @@ from node.coordination.roles.bindings import Binding
 from node.coordination.roles.proven_caller import Party
 from node.hooks.event import HookEvent
 from node.tasks.feature import TASKS
-from node.tasks.requester.clone_answer import CloneAnswer
-from node.tasks.requester.denied_paths import Denial
+from node.tasks.requester.files.clone_answer import CloneAnswer
+from node.tasks.requester.files.denied_paths import Denial
 from node.tasks.requester.request import RunRequest
 from node.tasks.state.task import REQUESTED
 from tests.support.fakes.desks import Desk, Later, returning
