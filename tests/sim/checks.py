@@ -2,6 +2,21 @@
 
 ``WHILE`` methods run every few seconds and after every event, whatever faults there are; ``AFTER`` methods run once all
 faults have ended and the machines had time to get in sync. ``watching`` checks what must hold at a single moment.
+
+- I0: no peer can make a node crash.
+- I1: only records with a valid signature and sufficient rights are stored.
+- I2: nothing acknowledged is lost, and connected machines end with equal records.
+- I3: machines with the same records derive the same state from them.
+- I4: an expelled machine loses its links within a second.
+- I5: an attempt at a task starts at most once.
+- I6: no connection's encryption key is used twice.
+- I7: an invite for one machine admits one machine.
+- I8: a machine is shown as live if and only if it is.
+- I9: no machine exceeds its storage quota for records.
+- I10: an acknowledged revocation reaches everyone.
+- I11: encrypted data appears in clear neither on the network nor on another owner's machine.
+
+``knowledge.py`` states the invariants T1 to T5, of lessons.
 """
 
 from __future__ import annotations

@@ -1,4 +1,8 @@
-"""Real nodes under steady work, to find leaks: ``python -m tests.soak``. Exits with 1 if it finds one."""
+"""Real nodes under steady work, to find leaks: ``python -m tests.soak``. Exits with 1 if it finds one.
+
+It keeps eight nodes busy for two hours. It fails if work fails, if a log has an unexplained line, or if in the second
+hour a node gains 5 % of memory, descriptors, processes or more than two threads.
+"""
 
 from __future__ import annotations
 

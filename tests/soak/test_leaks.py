@@ -1,4 +1,7 @@
-"""The soak in a short form."""
+"""The soak in a short form.
+
+Needs tmux.
+"""
 
 from __future__ import annotations
 

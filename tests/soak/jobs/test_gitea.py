@@ -1,4 +1,7 @@
-"""Pull requests on a real Gitea, over ssh and http."""
+"""Pull requests on a real Gitea, over ssh and http.
+
+Needs ``gitea`` on ``PATH`` or in the folder ``HIVEMESH_FORGE``, which conda-forge has.
+"""
 
 import getpass
 

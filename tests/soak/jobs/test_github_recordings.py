@@ -2,6 +2,8 @@
 forms.
 
 docs/internals/testing.md lists the replies that have no recording.
+
+Needs ``gh``. It downloads both packages.
 """
 
 import json

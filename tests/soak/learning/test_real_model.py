@@ -1,4 +1,7 @@
-"""The gate's drill with a real model in llama.cpp."""
+"""The gate's drill with a real model in llama.cpp.
+
+Needs ``llama-server``, and a GGUF file of SmolLM2-135M-Instruct in ``HIVEMESH_GGUF``.
+"""
 
 from __future__ import annotations
 

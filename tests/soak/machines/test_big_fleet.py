@@ -1,5 +1,7 @@
 """Sixteen real nodes, of which most have no link to each other: each command works at its first try between two without
 one.
+
+Needs tmux.
 """
 
 from __future__ import annotations

@@ -1,4 +1,7 @@
-"""Installations that pip, pipx or uv make with the package index, and their ``update``."""
+"""Installations that pip, pipx or uv make with the package index, and their ``update``.
+
+Needs pipx and uv. It downloads the dependencies.
+"""
 
 from __future__ import annotations
 

@@ -1,4 +1,7 @@
-"""Three months on disks of 2 GB, with the default budget."""
+"""Three months on disks of 2 GB, with the default budget.
+
+Needs root, and 3 GB of memory.
+"""
 
 from __future__ import annotations
 

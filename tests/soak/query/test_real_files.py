@@ -1,4 +1,7 @@
-"""Code extraction on thousands of downloaded files, checked by the parsers of their languages."""
+"""Code extraction on thousands of downloaded files, checked by the parsers of their languages.
+
+Needs each language's toolchain. It downloads from npm, PyPI and Debian 12.
+"""
 
 import pytest
 

@@ -1,4 +1,8 @@
-"""Tasks, agents and jobs on a real Slurm cluster, through a gateway."""
+"""Tasks, agents and jobs on a real Slurm cluster, through a gateway.
+
+Needs root, Debian's ``slurmctld``, ``slurmd``, ``slurmdbd``, ``munge``, ``mariadb-server``, and an address besides
+127.0.0.1, which can be 127.0.0.2.
+"""
 
 from __future__ import annotations
 
