@@ -12,6 +12,11 @@ true and useful, ``actionable`` if it says what to do and when, and the errors t
 
 A repeat is an error's first call in a session, from its third session on. Recorded agents cannot react to a lesson, so
 this measures what they would have been told, and no lesson is retired.
+
+The measured sessions are from GitHub. The held-out repositories are entireio/cli, lightfastai/lightfast, melagiri/code-
+insights, obsessiondb/chkit and PackmindHub/context-evaluator. Tuning used armelhbobdad/bmad-module-skill-forge,
+FSM1/cipher-box, gregszero/open-fang, hutusi/amytis, jdsingh122918/forge, marcus-sa/brain, roo-oliv/monodreams and
+tvararu/tuicraft.
 """
 
 from __future__ import annotations

@@ -82,10 +82,14 @@ def commands() -> Iterator[str]:
 
 def settings() -> Iterator[str]:
     for one in sorted(SETTINGS, key=lambda one: ("." in one.key, one.key)):
+        if one.key.startswith("agents."):
+            continue  # They are all alike, so the page explains them together.
         yield f"### {one.key}"
         applies = "" if one.key in LIVE_KEYS else "Applies at the next start."
         yield paragraph(one.about, one.details)
-        yield paragraph(_values(one), applies, "An invalid value prevents the start." * one.stops)
+        facts = paragraph(_values(one), applies, "An invalid value prevents the start." * one.stops)
+        if facts:
+            yield facts
 
 
 def _values(one: Setting) -> str:
@@ -97,7 +101,7 @@ def _values(one: Setting) -> str:
         return f"Default: `{'on' if one.default else 'off'}`."
     default = ",".join(one.default) if isinstance(one.default, list) else one.default
     choices = f" Values: {code(one.choices)}." if one.choices else ""
-    return (f"Default: `{default}`." if default else "Default: empty.") + choices
+    return (f"Default: `{default}`." if default else "") + choices
 
 
 def limits() -> Iterator[str]:

@@ -23,6 +23,8 @@ _HEADINGS = {
 }
 _SHARED = {kind.__name__ for reply in REPLIES for kind in objects_in(reply)}
 """The objects that have a heading. All others are listed below their field."""
+_FOR_SCREENS = {"Outcome", "TaskTurn", "Parts", "ItemQuestion", "ItemChoice", "ItemAction", "ProfileWait"}
+"""The objects from which a client draws its screens. Only the OpenAPI document lists their fields."""
 _FILLERS = {"a", "id", "is", "its", "machine", "name", "number", "of", "s", "that", "the", "to", "was", "when"}
 
 
@@ -30,7 +32,7 @@ def replies() -> Iterator[str]:
     for reply in (*REPLIES, Action):
         yield from _section(f"### {_HEADINGS[reply.__name__]}", all_schemas()[reply.__name__])
         for part in dict.fromkeys(objects_in(reply)):
-            if part not in (reply, Action):
+            if part not in (reply, Action) and part.__name__ not in _FOR_SCREENS:
                 yield from _section(f"#### {part.__name__}", all_schemas()[part.__name__])
 
 
@@ -105,6 +107,8 @@ def _type_name(schema: Schema) -> str:
         return " or ".join(sorted(map(_type_name, schema["anyOf"]), key=lambda name: name == "null"))
     if "$ref" in schema:
         name = schema["$ref"].rpartition("/")[2]
+        if name in _FOR_SCREENS:
+            return name
         return _link(name, _HEADINGS.get(name, name)) if name in _SHARED else "object"
     if "type" not in schema:
         return "string" if "enum" in schema else "any"
