@@ -27,6 +27,7 @@ from node.inbox.feature import INBOX
 from node.sessions.feature import CALLERS, WATCHER
 from node.tasks.agent.task_gate import collect_hook_modules
 from node.tasks.handlers import TaskHandlers
+from node.tasks.progress import ProgressReporter
 from node.tasks.requester.attached_runs import AttachedRuns
 from node.tasks.requester.given_up import GivenUpTasks
 from node.tasks.requester.notifier import Notifier
@@ -158,7 +159,8 @@ def _open_commands(node: Node, nursery: Supervisor) -> TaskHandlers:
     tasks.context.store.on_state.append(given_up.observe)
     nursery.keep_running("the inbox", given_up.run)
     gate = EditGate(node.home.gate_dir, watcher, node.journal)
-    return TaskHandlers(node.replica, tasks, notifier, given_up, watcher.listed, gate, attached=node.get(ATTACHED_RUNS))
+    progress = ProgressReporter(node.replica, tasks, notifier, given_up, node.get(ATTACHED_RUNS))
+    return TaskHandlers(node.replica, tasks, progress, watcher.listed, gate)
 
 
 TASK_COMMANDS: Feature[TaskHandlers] = Feature(

@@ -34,7 +34,7 @@ from node.tasks.state.result import applied_ref_of
 from node.tasks.state.task import FOLDER_CHARS, FOLDER_PATTERN, OUTPUT_ONLY, REQUESTED, WORKED, Task, folder_name
 from node.tasks.worker.left_work import has_artifacts, has_restored_files, has_work
 from node.tasks.worker.listed_paths import move_files
-from node.tasks.worker.setup_cache import HALF
+from node.tasks.worker.setup_cache.relocate import HALF
 from node.tasks.worker.uncollected import clear_work, is_kept, kept_parts, sweep_uncollected
 from node.tasks.worker.workspace.discard import delete_old_notes, discard_taken, known_until_ms, save_discarded
 from node.tasks.worker.workspace.output import list_files

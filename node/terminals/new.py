@@ -27,7 +27,8 @@ from node.base.operations.best_row import best_row
 from node.base.operations.call import Call
 from node.base.operations.caller import RUN_IT_YOURSELF
 from node.base.operations.questions import answers_of
-from node.tasks.handlers import ARGV_BYTES_MAX, ARGV_MAX, UNTRACKED_SHOWN_MAX, tty_of
+from node.tasks.arguments import ARGV_BYTES_MAX, ARGV_MAX, tty_of
+from node.tasks.progress import UNTRACKED_SHOWN_MAX
 from node.tasks.requester.files.folder_notes import not_sent_notes
 from node.tasks.requester.recipients import require_recipient
 from node.tasks.requester.request import RunRequest, SubmittedTask

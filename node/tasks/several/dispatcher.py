@@ -258,7 +258,7 @@ class _Dispatcher:
                 await self._post.send((None, {"kind": "progress", "elapsed_s": int(trio.current_time() - began_s)}))
             nursery.cancel_scope.cancel()
         first_parts = {_shard_of(worker.first): worker.first for worker in self._workers.values() if worker.first}
-        if note := self._commands.notes(self._call).of_parts(first_parts):
+        if note := self._commands.progress.notes(self._call).of_parts(first_parts):
             await self._tell(note)
 
     def _names(self, worker: _Worker) -> dict[str, str]:
@@ -316,13 +316,15 @@ class _Dispatcher:
             agent=self._call.agent,
             on_event=lambda event: self._post.send((number, event)),
         )
-        with self._commands.notices.watching(key):
+        with self._commands.progress.notifier.watching(key):
             await inner.event({"kind": "dealt", **self._names(worker), "task": self._commands.tasks.json(begun.task)})
-            await self._commands.tell_sent(inner, replace(begun, untracked=(), notes=()) if worker.is_told else begun)
+            await self._commands.progress.report_sent(
+                inner, replace(begun, untracked=(), notes=()) if worker.is_told else begun
+            )
             worker.is_told = True
             if self._schedule.is_stopped:  # It was stopped while this task was being recorded.
                 await self._commands.tasks.cancel(key)
-            shown = await self._commands.follow(inner, key, 0)
+            shown = await self._commands.progress.follow(inner, key, 0)
         task = await self._commands.tasks.wait_final(key)
         await inner.event({"kind": "part_ended", "task": shown, "is_given_back": has_not_run(task)})
         worker.key = None
@@ -405,7 +407,7 @@ class _Dispatcher:
         async with trio.open_nursery() as nursery:
             for worker in self._workers.values():
                 if worker.key is not None:
-                    self._commands.notices.mark_seen(worker.key)
+                    self._commands.progress.notifier.mark_seen(worker.key)
                     nursery.start_soon(self._commands.tasks.cancel, worker.key)
 
     async def _add_latecomers(self) -> None:

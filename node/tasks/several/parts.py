@@ -66,7 +66,7 @@ class PartsFollower:
                 agent=self._call.agent,
                 on_event=lambda event: post.send((number, event)),
             )
-            self._ended[number] = await self._commands.follow(inner, key, offsets[number] if offsets else 0)
+            self._ended[number] = await self._commands.progress.follow(inner, key, offsets[number] if offsets else 0)
             if len(self._ended) == len(self._keys):
                 followers.cancel_scope.cancel()
             elif self._call.flag("fail_fast") and (await self._commands.tasks.wait_final(key)).state != "done":
@@ -91,7 +91,7 @@ class PartsFollower:
         for number, key in self._keys.items():
             if task := self._commands.tasks.context.store.get(key):
                 tasks[f"{number + 1}/{self._count}"] = task
-        if note := self._commands.notes(self._call).of_parts(tasks):
+        if note := self._commands.progress.notes(self._call).of_parts(tasks):
             await self._call.note(note)
 
     def tasks_json(self) -> list[object]:
@@ -121,7 +121,7 @@ class PartsFollower:
         async with trio.open_nursery() as nursery:
             for number, key in self._keys.items():
                 if number not in self._ended:
-                    self._commands.notices.mark_seen(key)
+                    self._commands.progress.notifier.mark_seen(key)
                     nursery.start_soon(self._commands.tasks.cancel, key)
 
     async def _take_signals(self) -> None:

@@ -12,7 +12,8 @@ from mesh.base.errors import Usage
 from mesh.base.ports import Member
 from node.base.operations.call import Call
 from node.base.peers.machine_names import NoSuchMachine, find_machine
-from node.tasks.handlers import ANY, TaskHandlers, check_owners, request_of, words_of
+from node.tasks.arguments import check_owners, request_of, words_of
+from node.tasks.handlers import ANY, TaskHandlers
 from node.tasks.requester.request import RunRequest
 from node.tasks.several.parts import Part, PartsFollower
 
@@ -94,7 +95,7 @@ async def start_plan(commands: TaskHandlers, call: Call, plan: Plan) -> PartsFol
     follower = PartsFollower(commands, call, [*keys, *[None] * (len(plan.parts) - len(keys))])
     try:
         for one in submitted:
-            await commands.tell_sent(call, one)
+            await commands.progress.report_sent(call, one)
         parts = [
             {"name": part.name, "shard": part.shard, "task": task, "detail": part.why_not or None}
             | ({"label": part.label} if part.label != part.name else {})

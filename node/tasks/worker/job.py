@@ -62,7 +62,7 @@ from node.tasks.worker.project_environment import (
     shown_paths,
     visible_path,
 )
-from node.tasks.worker.setup_cache import SetupState
+from node.tasks.worker.setup_cache.copies import SetupState
 from node.tasks.worker.setup_script import FAILED_SETUP, INSIDE_HOME, INSIDE_TREE, OUTCOMES, RECORD, setup_command
 from node.tasks.worker.siblings import has_siblings, sibling_binds
 

@@ -38,7 +38,7 @@ from node.tasks.worker.home_files import find_home_files
 from node.tasks.worker.job import start_folder
 from node.tasks.worker.kept_secrets import HOLDS_SECRET, deleted_logins_note, find_logins, in_copy_note
 from node.tasks.worker.listed_paths import delete_paths, files_with, find_states, move_files, with_whole_folders
-from node.tasks.worker.setup_cache import read_made
+from node.tasks.worker.setup_cache.copies import read_made
 from node.tasks.worker.uncollected import MARK, is_kept, list_ignored, tracked_files
 from node.tasks.worker.workspace.discard import sentence_of
 from node.tasks.worker.workspace.output import Found, find_output, list_files, sizes_since

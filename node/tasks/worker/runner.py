@@ -74,7 +74,8 @@ from node.tasks.worker.sandbox_hints import failure_hint, isolation_note, offlin
 from node.tasks.worker.second_sandbox import SECOND, SecondSandbox, end_second_sandbox
 from node.tasks.worker.send_packages import PackageSender
 from node.tasks.worker.send_result import result_bytes
-from node.tasks.worker.setup_cache import SetupState, prepare_spare, restore_setup, save_setup
+from node.tasks.worker.setup_cache.copies import SetupState, prepare_spare, save_setup
+from node.tasks.worker.setup_cache.restore import restore_setup
 from node.tasks.worker.spare_tree import deserves_spare_tree, prepare_spare_tree, take_spare_tree
 from node.tasks.worker.standalone import detach_repository
 from node.tasks.worker.uncollected import WORK, clear_work, is_kept, keep_uncollected

@@ -37,7 +37,8 @@ from node.tasks.state.context import TaskContext
 from node.tasks.state.output_reader import Frame, LogReader
 from node.tasks.state.task import Task, folder_name
 from node.tasks.worker.job import build_job_spec
-from node.tasks.worker.setup_cache import copy_folder, restore_setup
+from node.tasks.worker.setup_cache.copies import copy_folder
+from node.tasks.worker.setup_cache.restore import restore_setup
 
 SECOND = "second"
 """Folder of the copy, in the reviewer's task folder."""

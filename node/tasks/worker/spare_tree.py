@@ -22,7 +22,7 @@ from node.base.system.free_space import DISK_FREE_BYTES_MIN
 from node.base.system.remove import remove_parts
 from node.tasks.state.context import TaskContext
 from node.tasks.state.task import Task
-from node.tasks.worker.setup_cache import HALF
+from node.tasks.worker.setup_cache.relocate import HALF
 
 INDEX_BYTES_MIN = 32 << 10
 """Size of the index of a tree for which a spare is made, about 300 files; a smaller one is checked out as fast."""

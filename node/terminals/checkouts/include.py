@@ -16,7 +16,7 @@ from mesh.base.text import as_utf8
 from node.base.messages.extra_files import some_paths
 from node.base.projects.work_tree import WorkTree
 from node.base.system.files import opened_folder, read_plain
-from node.tasks.worker.setup_cache import copy_whole
+from node.tasks.worker.carry import copy_whole
 from node.terminals.checkouts.private_repository import CheckoutGit
 
 INCLUDE_FILE = ".worktreeinclude"

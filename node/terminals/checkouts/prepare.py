@@ -23,7 +23,9 @@ from node.base.messages.tasks import SETUP_PATH
 from node.base.projects.work_tree import WorkTree
 from node.base.system.files import opened_folder, read_plain
 from node.base.system.program import PACKAGES
-from node.tasks.worker.setup_cache import LIST_BYTES_MAX, ROOT, cached_places, copy_folder, restore_copy, setup_key
+from node.tasks.worker.setup_cache.copies import LIST_BYTES_MAX, cached_places, copy_folder, restore_copy
+from node.tasks.worker.setup_cache.key import setup_key
+from node.tasks.worker.setup_cache.relocate import ROOT
 from node.tasks.worker.setup_script import SETUP_BYTES_MAX, blob_id, setup_command
 from node.tasks.worker.setup_sources import LIST_TREE, SetupRecord, compare, find_changed_input, forget_reads
 from node.terminals.checkouts.exclude import exclude

@@ -30,7 +30,7 @@ from node.base.system.files import opened_folder
 from node.tasks.state.context import TaskContext
 from node.tasks.state.ref_store import open_store
 from node.tasks.state.set_aside import keep_only_copies
-from node.tasks.worker.setup_cache import carry_files
+from node.tasks.worker.carry import carry_files
 from node.terminals.checkouts.branch import choose_branch
 from node.terminals.checkouts.exclude import exclude
 from node.terminals.checkouts.include import INCLUDE_FILE, copy_included

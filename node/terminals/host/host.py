@@ -51,7 +51,8 @@ from node.tasks.state.terminal_spec import TERMINALS_MAX, agent_of, check_name, 
 from node.tasks.worker.job import start_folder
 from node.tasks.worker.queue import TaskQueue
 from node.tasks.worker.runner import LOCK_POLL_S, exited_event
-from node.tasks.worker.setup_cache import SetupState, restore_setup, save_setup
+from node.tasks.worker.setup_cache.copies import SetupState, save_setup
+from node.tasks.worker.setup_cache.restore import restore_setup
 from node.tasks.worker.uncollected import set_work_aside
 from node.terminals.checkouts.worktrees import Removal, Worktrees
 from node.terminals.host.changes import COLLECT_FOLDER, check_fetched, may_have_changes

@@ -32,7 +32,7 @@ from node.tasks.state.context import TaskContext
 from node.tasks.state.task import Task
 from node.tasks.worker.job import build_job_spec, build_setup_step
 from node.tasks.worker.project_environment import WRAPPERS, ProjectEnvironment, load_environment, project_path
-from node.tasks.worker.setup_cache import SetupState
+from node.tasks.worker.setup_cache.copies import SetupState
 from node.terminals.host.command import (
     agent_arguments,
     shell_with_path,

@@ -22,6 +22,7 @@ from node.base.operations.call import Call
 from node.base.operations.caller import CallingAgent, ProcessKey
 from node.tasks import service
 from node.tasks.handlers import TaskHandlers
+from node.tasks.progress import ProgressReporter
 from node.tasks.requester.given_up import GivenUpTasks
 from node.tasks.requester.request import RunRequest
 from node.tasks.state.task import REQUESTED, Key, Task
@@ -39,7 +40,8 @@ class Desk:
         self.laptop, self.tasks, self.context = laptop, tasks, tasks.context
         self.mini, self.box = map(laptop.fleet.machine, ("mini", "box"))
         self.bens = laptop.fleet.machine("bens", "ben")
-        self.handlers = TaskHandlers(laptop.directory, tasks, None, GivenUpTasks(tasks.context, None, tasks.retry))
+        self.progress = ProgressReporter(laptop.directory, tasks, None, GivenUpTasks(tasks.context, None, tasks.retry))
+        self.handlers = TaskHandlers(laptop.directory, tasks, self.progress)
 
     async def add(self, state: str = "done", *, spec: dict[str, Any] | None = None, **fields: Any) -> Task:
         """Store a task with a folder; by default one that the laptop has requested of ``mini``."""

@@ -54,19 +54,17 @@ from node.tasks.worker.job import start_folder
 from node.tasks.worker.left_work import FETCHED
 from node.tasks.worker.listed_paths import delete_paths, files_with, find_states, move_files
 from node.tasks.worker.place import drop_empty_folder
+from node.tasks.worker.prepare_tree import prepare_tree
 from node.tasks.worker.project_environment import ProjectEnvironment, load_environment
-from node.tasks.worker.setup_cache import (
-    SetupState,
-    cache_key,
+from node.tasks.worker.setup_cache.copies import SetupState, read_made
+from node.tasks.worker.setup_cache.key import cache_key, system_release
+from node.tasks.worker.setup_cache.restore import (
     keep_record,
     list_sources,
-    prepare_tree,
-    read_made,
     restart_setup,
     restore_setup,
     resume_setup,
     sent_names,
-    system_release,
 )
 from node.tasks.worker.setup_sources import SetupRecord, listed_files
 from node.tasks.worker.uncollected import MARK, is_kept

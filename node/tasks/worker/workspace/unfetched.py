@@ -15,8 +15,8 @@ from pathlib import Path
 
 from node.base.system.files import opened_folder
 from node.base.system.free_space import DISK_FREE_BYTES_MIN
+from node.tasks.worker.carry import copy_whole
 from node.tasks.worker.listed_paths import find_states
-from node.tasks.worker.setup_cache import copy_whole
 from node.tasks.worker.workspace.state import read_state
 from node.tasks.worker.workspace_parts import CHANGED, DROPPED
 

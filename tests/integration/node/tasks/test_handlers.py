@@ -11,7 +11,7 @@ import trio
 from node.base.config.run_settings import RunSettings
 from node.base.messages.tasks import AnswerRecord
 from node.base.operations.call import Call
-from node.tasks.handlers import TaskHandlers
+from node.tasks.progress import ProgressReporter
 from node.tasks.requester.request import RunRequest
 from node.tasks.state.output_reader import Frame
 from tests.support.fakes.machines import Fleet
@@ -51,7 +51,7 @@ class EndedTask:
 async def test_logs_show_answers_between_the_lines_that_they_divide():
     for since, expected in ((0, [(0, b"one\n"), "after 4", (4, b"two\n"), "after 8"]), (5, [(5, b"wo\n"), "after 8"])):
         call = RecordingCall()
-        await TaskHandlers(None, EndedTask(), None, None)._tell_output(call, None, since, wait=False)  # type: ignore[arg-type]
+        await ProgressReporter(None, EndedTask(), None, None).report_output(call, None, since, wait=False)  # type: ignore[arg-type]
         assert call.sent == expected
 
 
@@ -62,5 +62,5 @@ async def test_a_detached_task_says_that_it_waits_for_approval(tmp_path: Path):
     async with laptop.up() as asks, mini.up():
         task = (await asks.start(RunRequest(mini.node, ["true"], tree=False, detach=True))).task
         await until(lambda: asks.task(task.text_id).state == "asking")
-        await TaskHandlers(None, asks, None, None)._tell_approval(call, task.key, 5)  # type: ignore[arg-type]
+        await ProgressReporter(None, asks, None, None).report_approval(call, task.key, 5)  # type: ignore[arg-type]
     call.event.assert_awaited_once_with({"kind": "state", "state": "asking"})

@@ -31,6 +31,6 @@ async def test_a_run_is_not_done_while_a_part_is_missing(tmp_path):
 async def test_a_detached_task_with_more_time_than_its_worker_grants_is_refused_at_once(tmp_path):
     async with open_desk(tmp_path) as desk:
         taken, too_long = await desk.add("running"), await desk.add("refused", reason=TOO_LONG)
-        await desk.handlers._tell_approval(call("run"), taken.key, 5)
+        await desk.progress.report_approval(call("run"), taken.key, 5)
         with refused(TOO_LONG):
-            await desk.handlers._tell_approval(call("run"), too_long.key, 5)
+            await desk.progress.report_approval(call("run"), too_long.key, 5)

@@ -19,7 +19,7 @@ from node.tasks.launcher.bwrap import Sandbox
 from node.tasks.requester.request import RunRequest
 from node.tasks.service import Tasks
 from node.tasks.state.task import Task
-from node.tasks.worker.setup_cache import _move_into_place
+from node.tasks.worker.setup_cache.copies import _move_into_place
 from tests.integration.node.base.git.test_repository import make
 from tests.support.fakes.launched import real_sandbox
 from tests.support.fakes.machines import Fleet, Machine

@@ -185,7 +185,7 @@ async def test_a_part_is_dealt_again_only_if_it_has_not_run(tmp_path):
 async def test_the_inbox_sends_again_only_a_persons_tasks_that_never_started(tmp_path):
     async with open_desk(tmp_path) as desk:
         tasks = [await desk.add("failed"), await desk.add("lost"), await desk.add("failed", agent_depth=1)]
-        await desk.handlers.given_up._settle(tasks, "retry", "")
+        await desk.progress.given_up._settle(tasks, "retry", "")
         assert [len(workers_of(desk, task)) for task in tasks] == [2, 1, 1]
 
 

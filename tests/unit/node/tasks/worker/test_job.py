@@ -24,7 +24,7 @@ from node.tasks.state.task import Task
 from node.tasks.worker import access
 from node.tasks.worker.job import build_job_spec, start_folder
 from node.tasks.worker.sandbox_hints import could_run_as_me, hidden_note
-from node.tasks.worker.setup_cache import SetupState
+from node.tasks.worker.setup_cache.copies import SetupState
 from tests.support.fakes.trees import write
 from tests.support.fakes.worker import SEATBELT, Worker
 

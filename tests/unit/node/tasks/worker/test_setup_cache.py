@@ -17,8 +17,10 @@ from node.base.projects.identity import identity_of_roots
 from node.base.system.files import opened_folder
 from node.tasks.environment.local_packages import ChangedTree
 from node.tasks.state.task import Task
-from node.tasks.worker import setup_cache
-from node.tasks.worker.setup_cache import SetupState, carry_files, prepare_tree, restore_copy, restore_setup
+from node.tasks.worker.carry import carry_files
+from node.tasks.worker.prepare_tree import prepare_tree
+from node.tasks.worker.setup_cache.copies import SetupState, restore_copy, save_setup
+from node.tasks.worker.setup_cache.restore import _date_changed_files, restore_setup
 from node.tasks.worker.setup_script import blob_id
 from tests.support.fakes.trees import write
 from tests.support.fakes.worker import Worker, files_in
@@ -67,7 +69,7 @@ def test_a_cache_replaces_neither_the_repository_nor_the_agents_settings(tmp_pat
 def test_a_link_that_a_setup_left_does_not_become_a_cache_entry(tmp_path: Path):
     write(tmp_path, {"private/key": "", "kept/a": ""})
     (tmp_path / "kept/files").symlink_to(tmp_path / "private")
-    setup_cache.save_setup(tmp_path, SetupState(tmp_path / "entry", False), sandboxed=True)
+    save_setup(tmp_path, SetupState(tmp_path / "entry", False), sandboxed=True)
     assert not (tmp_path / "entry/files").exists()
 
 
@@ -99,13 +101,13 @@ def test_carried_secrets_reach_no_namesake_and_replace_no_file(worker: Worker):
 
 
 async def test_a_setup_script_beyond_its_size_is_refused_for_that(worker: Worker, monkeypatch: pytest.MonkeyPatch):
-    monkeypatch.setattr(setup_cache, "SETUP_BYTES_MAX", len(SCRIPT) - 1)
+    monkeypatch.setattr("node.tasks.worker.setup_cache.key.SETUP_BYTES_MAX", len(SCRIPT) - 1)
     with pytest.raises(Refused, match="is larger than"):
         await restore_setup(worker.context, with_script(worker))
 
 
 async def test_a_tree_with_too_many_included_manifests_is_refused(worker: Worker, monkeypatch: pytest.MonkeyPatch):
-    monkeypatch.setattr(setup_cache, "INPUTS_MAX", 2)
+    monkeypatch.setattr("node.tasks.worker.setup_cache.key.INPUTS_MAX", 2)
     few, many = with_script(worker), with_script(worker)
     write(worker.folder(few), {"tree/requirements.txt": "-r a\n"})
     write(worker.folder(many), {"tree/requirements.txt": "-r a\n-r b\n"})
@@ -121,5 +123,5 @@ def test_a_changed_link_does_not_make_its_target_newer(tmp_path: Path):
     for file in files:
         os.utime(file, (1, 1))
     with opened_folder(tmp_path / "tree") as at:
-        setup_cache._date_changed_files(ChangedTree(at, (), changed, ["link"], changed, (), was_written=False))
+        _date_changed_files(ChangedTree(at, (), changed, ["link"], changed, (), was_written=False))
     assert [file.stat().st_mtime > 1 for file in files] == [True, False]

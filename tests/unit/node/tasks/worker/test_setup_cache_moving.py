@@ -9,7 +9,7 @@ import pytest
 
 from node.base.system.files import opened_folder
 from node.base.system.open_at import open_folder
-from node.tasks.worker.setup_cache import TEXT_BYTES_MAX, find_mentions, replace_path
+from node.tasks.worker.setup_cache.relocate import TEXT_BYTES_MAX, find_mentions, replace_path
 from tests.support.fakes.trees import write
 
 
