@@ -207,7 +207,7 @@ TERMINAL_COMMANDS: Feature[OrderHandlers] = Feature(
         Operation("terminal.rename", "rename", agents="refused", command="terminal rename"),
         Operation("terminal.restart", "restart", agents="refused", command="terminal restart"),
         Operation("terminal.kill", "kill", agents="allowed"),
-        Operation("terminal.rm", "remove", agents="allowed"),
+        Operation("terminal.remove", "remove", agents="allowed"),
         Operation("terminal.close_all", "close_all", agents="refused", command="down --terminals"),
     ),
     wraps=(replies.CANCEL, replies.DIFF, replies.APPLY, replies.TASKS, replies.TASK, replies.LOGS, replies.WAIT),
@@ -237,6 +237,6 @@ def _open_git(node: Node, nursery: Supervisor) -> FleetGit:
 GIT_STATE: Feature[FleetGit] = Feature(
     "the state of checkouts",
     _open_git,
-    operations=(Operation("worktrees", "list_worktrees", agents="allowed"),),
+    operations=(Operation("terminal.worktrees", "list_worktrees", agents="allowed"),),
     serves={PURPOSE_LOOK: lambda node, incoming: answer_look(node.get(GIT_STATE).answer, incoming)},
 )

@@ -102,7 +102,7 @@ class _Uploads:
         self._open: dict[str, _Upload] = {}
 
     async def take_piece(self, request: Request) -> object:
-        request.operations.check("put", {}, request.pids)
+        request.operations.check("terminal.put", {}, request.pids)
         args = request.args
         piece = data_of(request)
         id_ = args.get("upload") or await self._begin(request)
@@ -147,7 +147,7 @@ async def _put(request: Request, upload: _Upload) -> str:
         return pieces.pop()
 
     args = {"terminal": upload.terminal, "file_name": upload.name, "bytes": len(upload.data)}
-    stored = await request.operations.run("put", args, request.pids, receive=receive)
+    stored = await request.operations.run("terminal.put", args, request.pids, receive=receive)
     return str(stored["path"])
 
 

@@ -194,7 +194,7 @@ def terminal(turn: Turn) -> None:
         )
     finally:
         ask(turn.there, "terminal.kill", terminal=id_)
-        ask(turn.there, "terminal.rm", terminal=id_, force=True)
+        ask(turn.there, "terminal.remove", terminal=id_, force=True)
     turn.count("terminals")
 
 

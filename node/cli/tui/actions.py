@@ -240,7 +240,7 @@ class Actions(TaskActions, StopActions):
         def move(values: dict[str, str]) -> None:
             self._app.tell(f"moving {entry.name} to {values['node']}")
             args = {"session": entry.session["session"], "node": machine(machines[values["node"]])}
-            self._call("move", args, f"moved {entry.name} to {values['node']}", _MOVE_QUESTIONS)
+            self._call("session.move", args, f"moved {entry.name} to {values['node']}", _MOVE_QUESTIONS)
 
         about = "The agent ends here after its turn, and resumes there with its conversation and its work tree."
         await self._app.ask(
@@ -339,7 +339,10 @@ class Actions(TaskActions, StopActions):
                 **({"force": True} if values["tree"] == "force" else {}),
             }
             self._call(
-                "terminal.rm", args, removed, {"uncommitted": ("force", "Remove it, and keep that work under a ref?")}
+                "terminal.remove",
+                args,
+                removed,
+                {"uncommitted": ("force", "Remove it, and keep that work under a ref?")},
             )
 
         about = (

@@ -19,7 +19,7 @@ from node.cli.tui.tree import Entry
 
 NAMED_MAX = 8
 """Files that a question or notice names; further ones are counted."""
-_LONG = {"move": "moving a session", "terminal.new": "opening a session"} | dict.fromkeys(
+_LONG = {"session.move": "moving a session", "terminal.new": "opening a session"} | dict.fromkeys(
     ("run", "delegate", "say"), "sending a task"
 )
 """Operations that may wait for a turn, a person or a large tree; the first word stands in the bottom line."""

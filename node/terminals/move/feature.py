@@ -50,7 +50,7 @@ MOVE: Feature[MoveHandlers] = Feature(
     "moving sessions",
     _open,
     operations=(
-        Operation("move", "move", agents="refused", shows_presence=True),
-        Operation("move.fork", "fork", agents="refused", command="terminal new --fork"),
+        Operation("session.move", "move", agents="refused", shows_presence=True),
+        Operation("terminal.new.fork", "fork", agents="refused", command="terminal new --fork"),
     ),
 )

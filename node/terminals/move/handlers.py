@@ -31,7 +31,7 @@ CHECKOUT_S = 1_800.0
 
 @dataclass(frozen=True, slots=True)
 class MoveHandlers:
-    """Handlers of ``move`` and ``move.fork``."""
+    """Handlers of ``session.move`` and ``terminal.new.fork``."""
 
     node: Node
     moves: Moves

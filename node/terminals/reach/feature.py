@@ -37,7 +37,7 @@ REACH: Feature[ReachHandlers] = Feature(
     operations=(
         Operation("open", "open", agents="refused", shows_presence=True),
         Operation("open.port", "port", agents="refused", command="open --port"),
-        Operation("put", "put", agents="refused"),
+        Operation("terminal.put", "put", agents="refused"),
     ),
     serves={PURPOSE_REACH: "server.serve"},
     wraps=(replies.TERMINAL_ATTACH, replies.RUN_WATCH),

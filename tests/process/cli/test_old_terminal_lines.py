@@ -77,7 +77,7 @@ def test_claudectl_starts_and_resumes_a_session(user: User):
         lambda: (row := row_of(user.node, first)).get("last_words") and row["status"] == "your_turn" and row,
     )
     assert (row["agent"], Path(row["cwd"]).name) == ("claude", "backend")
-    ask(user.node, "terminal.rm", terminal=first)
+    ask(user.node, "terminal.remove", terminal=first)
     until(
         "the session has ended",
         lambda: (
@@ -88,4 +88,4 @@ def test_claudectl_starts_and_resumes_a_session(user: User):
     second = user.run("claudectl --resume ID --cwd ./backend", row["session"]).out.strip()
     wait_for(user.node, second, "Add auth")
     until("it is the same session", lambda: row_of(user.node, second).get("session") == row["session"])
-    ask(user.node, "terminal.rm", terminal=second)
+    ask(user.node, "terminal.remove", terminal=second)

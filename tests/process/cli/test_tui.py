@@ -99,7 +99,7 @@ def test_the_command_shows_another_machine_live_and_outlasts_a_restart_of_the_no
         assert (window.fact("alternate_on"), window.fact("mouse_any_flag")) == ("0", "0")
         assert "hivemesh" not in window.fact("pane_title")
     assert row_of(mini, terminal)["terminal_state"] == "running"
-    ask(mini, "terminal.rm", terminal=terminal)
+    ask(mini, "terminal.remove", terminal=terminal)
 
 
 def real_app(node: Node) -> FleetApp:

@@ -26,7 +26,7 @@ def fleet(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Fleet]:
 def _no_terminal_is_left(fleet: Fleet) -> Iterator[None]:
     yield
     for terminal in ask(fleet.mini, "tasks", terminals=True):
-        ask(fleet.mini, "terminal.rm", terminal=terminal["task"])
+        ask(fleet.mini, "terminal.remove", terminal=terminal["task"])
     until("the laptop lists none", lambda: not any(row["terminal"] for row in ask(fleet.laptop, "fleet", all=True)))
 
 

@@ -154,4 +154,4 @@ def test_an_owned_session_at_90_percent_restarts_from_its_checkpoint(scene):
     mini.run("terminal", "restart", terminal, "--yes")
     wait_for(mini, terminal, "HiveMesh restarted")
     until("the new session is resumed", lambda: row_of(mini, terminal)["session"] == row["session"])
-    ask(mini, "terminal.rm", terminal=terminal)
+    ask(mini, "terminal.remove", terminal=terminal)

@@ -146,7 +146,7 @@ def test_codex_takes_over_with_the_denials_of_claude(tmp_path: Path):
         assert not agents.models.heard("has-run-ship")
         assert mini.ask("rule", "test", "Bash", "sh ship.sh", cwd=shop)["verdict"] == "deny"
         [terminal] = mini.ask("terminal", "list")
-        ask(mini, "terminal.rm", terminal=terminal["terminal"])
+        ask(mini, "terminal.remove", terminal=terminal["terminal"])
         until(
             "the denials have ended",
             lambda: mini.ask("rule", "test", "Bash", "sh ship.sh", cwd=shop)["verdict"] != "deny",

@@ -40,5 +40,5 @@ def test_an_agent_in_a_sandbox_outlasts_a_power_cut_and_counts_once_also_after_i
         assert "only the latest prompts" not in exported.err
     recorded = laptop.ask("session", "record", listed["session"], str(shop / "demo.svg"))
     assert (recorded["highlights"], recorded["hooks_only"]) == (2, False)
-    ask(laptop, "terminal.rm", terminal=terminal)
+    ask(laptop, "terminal.remove", terminal=terminal)
     assert ask(mini, "spend")["total_usd"] >= row["usd"]

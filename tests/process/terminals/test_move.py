@@ -76,7 +76,7 @@ def words_of(machine: Machine, session: str) -> list[str]:
 
 
 def move(machine: Machine, session: str, **args: object) -> Any:
-    return ask(machine.node, "move", session=session, **args)
+    return ask(machine.node, "session.move", session=session, **args)
 
 
 def refusal(machine: Machine, session: str, **args: object) -> Any:
@@ -147,7 +147,7 @@ def test_a_fork_starts_on_the_named_machine_with_its_name_and_the_conversation(f
     far = laptop.node.ask("terminal", "new", "--fork", session, "mini", "--name", "far")
     assert (far["name"], far["title"], far["session"] != session) == ("mini", "far", True)
     assert (words_of(mini, far["session"]), laptop.state("claude", session)) == (["the first words"], "")
-    ask(mini.node, "terminal.rm", terminal=far["terminal"])
+    ask(mini.node, "terminal.remove", terminal=far["terminal"])
 
 
 def test_move_needs_the_right_on_both_machines(fleet: list[Machine]):
@@ -329,7 +329,7 @@ def clear(fleet: list[Machine]) -> None:
     for one in fleet:
         for row in ask(one.node, "fleet", all=True, without_git=True):
             if row["terminal"] and row["name"] == one.node.name:
-                ask(one.node, "terminal.rm", terminal=row["terminal"])
+                ask(one.node, "terminal.remove", terminal=row["terminal"])
 
 
 @pytest.mark.parametrize("keeper", ["source", "target"])
@@ -369,7 +369,7 @@ def test_taking_a_session_back_ends_a_move_that_still_runs(fleet: list[Machine],
     assert (laptop.state("claude", session), mini.running(session)) == ("here", [])
 
 
-@pytest.mark.parametrize("end", ["terminal.rm", "exit"])
+@pytest.mark.parametrize("end", ["terminal.remove", "exit"])
 def test_a_session_ends_with_a_terminal_whose_agent_never_got_past_its_first_dialog(fleet: list[Machine], end: str):
     laptop, mini, _ = fleet
     session = ended_session(laptop, laptop.shop())

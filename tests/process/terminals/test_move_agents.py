@@ -129,7 +129,7 @@ def test_there_over_a_broken_link_and_back_compacted_and_without_planted_modes(p
         assert text in request
     assert (laptop.agents.models.heard("works-42"), laptop.agents.models.heard("planted-hook")) == (True, False)
     assert ((top / f"deployed-{agent}").exists(), mini.running(session)) == (False, [])
-    ask(laptop.node, "terminal.rm", terminal=home)
+    ask(laptop.node, "terminal.remove", terminal=home)
 
 
 @pytest.mark.parametrize("agent", [CLAUDE, CODEX])

@@ -193,13 +193,14 @@ def test_a_session_in_the_users_own_tmux_is_entered_from_another_machine(fleet: 
     )
     session = fleet.session("by hand", pid)
     with pytest.raises(NodeError, match=r"machine trust"):
-        ask(fleet.laptop, "put", b"x", terminal=session, file_name="a", bytes=1)
+        ask(fleet.laptop, "terminal.put", b"x", terminal=session, file_name="a", bytes=1)
     with named(fleet), window_of(fleet.laptop, "open", session[:8]) as window:
         window.wait("by hand")
         window.type_until("\x15hello\r", "got hello")
         assert window.end("\x02d") == 0
         assert (
-            Path(ask(fleet.laptop, "put", b"x", terminal=session, file_name="a", bytes=1)["path"]).read_bytes() == b"x"
+            Path(ask(fleet.laptop, "terminal.put", b"x", terminal=session, file_name="a", bytes=1)["path"]).read_bytes()
+            == b"x"
         )
     fleet.tmux.start("new-session", "-s", "mine", "cat")
     with open_window([*fleet.tmux.words, "attach", "-t", "mine"]):
@@ -308,7 +309,7 @@ def test_put_prints_a_path_there_and_keeps_nothing_of_a_part(fleet: Fleet, tmp_p
     before = sorted(path.parents[1].iterdir())
     for size_bytes in (2, 4):
         with pytest.raises(NodeError, match="another size"):
-            ask(fleet.laptop, "put", b"abc", terminal="api", file_name="a", bytes=size_bytes)
+            ask(fleet.laptop, "terminal.put", b"abc", terminal="api", file_name="a", bytes=size_bytes)
     assert sorted(path.parents[1].iterdir()) == before
     os.truncate(file, 1 << 40)
     assert fleet.laptop.fault("terminal", "put", "api", str(file), code=5)["reason"] == "limit"
@@ -320,7 +321,9 @@ def test_in_a_sandbox_the_port_is_its_own_and_the_file_is_readable(fleet: Fleet)
     id_ = fleet.open_shell("boxed", cwd=repository(fleet.laptop))
     fleet.mini.ask("config", "set", "tasks.sandbox", "off")
     with open_server("127.0.0.1") as outside:
-        path = Path(ask(fleet.laptop, "put", b"from afar", terminal="boxed", file_name="a.txt", bytes=9)["path"])
+        path = Path(
+            ask(fleet.laptop, "terminal.put", b"from afar", terminal="boxed", file_name="a.txt", bytes=9)["path"]
+        )
         fleet.types(id_, f"/usr/bin/python3 -m http.server -b 127.0.0.1 -d {path.parent} {outside}", "Serving HTTP")
         with fleet.forwarded("boxed", outside) as (local, _):
             assert exchange("127.0.0.1", local, b"GET /a.txt HTTP/1.0\r\n\r\n").endswith(b"\r\n\r\nfrom afar")
@@ -329,7 +332,7 @@ def test_in_a_sandbox_the_port_is_its_own_and_the_file_is_readable(fleet: Fleet)
     path.parents[1].rename(path.parents[2] / "was")
     path.parents[1].symlink_to(fleet.mini.user)
     with pytest.raises(NodeError, match="Not a directory"):
-        ask(fleet.laptop, "put", b"x", terminal="boxed", file_name="canary", bytes=1)
+        ask(fleet.laptop, "terminal.put", b"x", terminal="boxed", file_name="canary", bytes=1)
     fleet.laptop.ask("terminal", "kill", id_)
     fleet.row(terminal=id_, status="ended")
     assert fleet.laptop.ask("open", "boxed")["command"].endswith(f"restart {id_[:12]}")

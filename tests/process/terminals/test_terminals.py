@@ -99,7 +99,7 @@ def test_a_new_terminal_is_the_users_login_shell_in_the_current_folder(fleet):
     assert [(task["kind"], task["title"], task["state"]) for task in ask(laptop, "tasks", terminals=True)] == [
         ("terminal", "api", "running")
     ]
-    ask(laptop, "terminal.rm", terminal="api")
+    ask(laptop, "terminal.remove", terminal="api")
     assert row_of(laptop, terminal) == {}
 
 
@@ -153,7 +153,7 @@ def test_a_terminal_outlives_its_node(fleet):
     until("the end is seen", lambda: row_of(laptop, terminal)["status"] == "ended")
     assert ask(laptop, "task", task=terminal)["exit_code"] == 7
     assert "over2" in picture(laptop, terminal)
-    ask(laptop, "terminal.rm", terminal=terminal)
+    ask(laptop, "terminal.remove", terminal=terminal)
     until("the machines are linked again", lambda: laptop.sees(fleet[1]))
 
 
@@ -166,7 +166,7 @@ def test_after_a_crash_only_the_terminals_own_processes_are_ended(fleet):
     until("its process is gone", lambda: not is_running(left))
     assert is_running(kept)
     for one in (crashing, other):
-        ask(laptop, "terminal.rm", terminal=one)
+        ask(laptop, "terminal.remove", terminal=one)
     assert not is_running(kept)
 
 
@@ -178,7 +178,7 @@ def test_a_killed_tmux_loses_its_terminals_and_a_restart_brings_a_new_server(fle
     until("it is lost", lambda: row_of(laptop, terminal)["terminal_state"] == "lost")
     ask(laptop, "terminal.restart", terminal=terminal)
     assert said(laptop, terminal, "$$") != shell
-    ask(laptop, "terminal.rm", terminal=terminal)
+    ask(laptop, "terminal.remove", terminal=terminal)
 
 
 def test_a_tree_goes_along_and_its_changes_are_applied_while_the_terminal_runs(fleet):
@@ -292,7 +292,7 @@ def test_there_opens_the_other_machines_own_checkout(fleet):
     git(mini, mini.user, "clone", "-q", str(here), "src/store")
     terminal = new(laptop, "mini", "--there", cwd=here)
     assert said(mini, terminal, "$PWD") == str(mini.user / "src/store")
-    ask(laptop, "terminal.rm", terminal=terminal)
+    ask(laptop, "terminal.remove", terminal=terminal)
 
 
 def test_a_terminal_on_a_machine_that_asks_waits_for_its_yes_and_only_its_opener_may_use_it(fleet):
@@ -309,7 +309,7 @@ def test_a_terminal_on_a_machine_that_asks_waits_for_its_yes_and_only_its_opener
     laptop.run("allow", item["id"], "--yes")
     assert '"title":"asked"' in mini.finish(asking).out.replace(" ", "")
     mini.run("terminal", "remove", "asked")
-    ask(laptop, "terminal.rm", terminal=own)
+    ask(laptop, "terminal.remove", terminal=own)
 
 
 @pytest.mark.parametrize(
@@ -417,7 +417,7 @@ def test_an_id_with_dashes_ends_a_terminal_for_its_user_and_not_for_an_agent(fle
         with pytest.raises(NodeError, match=words):
             ask(laptop, verb, task=terminal)
     assert ask(laptop, "cancel", task=typed)["state"] == "cancelled"
-    ask(laptop, "terminal.rm", terminal=terminal)
+    ask(laptop, "terminal.remove", terminal=terminal)
 
 
 def test_work_that_a_program_saves_while_it_is_ended_is_not_removed_with_its_tree(fleet):
@@ -430,8 +430,8 @@ def test_work_that_a_program_saves_while_it_is_ended_is_not_removed_with_its_tre
     )
     wait_for(mini, terminal, "armed2")
     with pytest.raises(NodeError, match="stored nowhere else"):
-        ask(mini, "terminal.rm", terminal=terminal)
-    kept = ask(laptop, "terminal.rm", terminal=terminal)["kept"]
+        ask(mini, "terminal.remove", terminal=terminal)
+    kept = ask(laptop, "terminal.remove", terminal=terminal)["kept"]
     git(laptop, laptop.user / "saved", "fetch", "-q", *shlex.split(kept))
     assert git(laptop, laptop.user / "saved", "show", "FETCH_HEAD:c.txt") == "late\n"
 
@@ -446,7 +446,7 @@ def test_a_first_start_that_fails_leaves_no_work_tree(tmp_path):
         shop = repository(node.up())
         with pytest.raises(NodeError, match="broken"):
             ask(node, "terminal.new", cwd=str(shop), worktree="fix")
-        assert ask(node, "worktrees") == []
+        assert ask(node, "terminal.worktrees") == []
         broken.unlink()
         ask(node, "terminal.new", cwd=str(shop), worktree="fix")
 
@@ -474,4 +474,4 @@ def test_the_node_stops_while_an_order_of_another_machine_waits_for_a_terminals_
         ),
     )
     if row_of(mini, terminal):
-        ask(mini, "terminal.rm", terminal=terminal)
+        ask(mini, "terminal.remove", terminal=terminal)

@@ -120,12 +120,12 @@ def test_claude_asks_is_answered_and_resumes_after_a_reboot(scene):
     wait_for(mini, terminal, "first turn")
     assert laptop.fault("terminal", "restart", terminal, code=5)["reason"] == "running"
     assert laptop.fault("terminal", "new", "mini", "--resume", session[:13], code=5)["reason"] == "in_use"
-    ask(laptop, "terminal.rm", terminal=terminal)
+    ask(laptop, "terminal.remove", terminal=terminal)
 
     terminal = new(laptop, "--resume", session[:13], "--prompt", "Go on.\nSAY second turn")
     assert reaches(laptop, mini, terminal, "your_turn", last_words="second turn")["session"] == session
     assert json.dumps(agents.models.seen[-1][2]).count("It's $(a) test.") >= 1
-    ask(laptop, "terminal.rm", terminal=terminal)
+    ask(laptop, "terminal.remove", terminal=terminal)
 
 
 @needs_sandbox
@@ -151,7 +151,7 @@ def test_a_terminal_that_an_agent_opened_stays_in_its_sandbox_and_stays_an_agent
     finally:
         mini.run("config", "set", "tasks.sandbox", "auto")
     assert next(mini.home.glob(f"tasks/{terminal[:8]}*/tree/a.txt")).exists()
-    ask(laptop, "terminal.rm", terminal=terminal)
+    ask(laptop, "terminal.remove", terminal=terminal)
 
 
 def test_a_login_or_options_that_cannot_hold_are_refused(scene):
@@ -184,4 +184,4 @@ def test_say_to_codex_before_its_first_prompt_points_to_its_terminal(scene):
     refused = laptop.fault("say", terminal, "hello", code=2)
     assert "no session yet" in refused["message"]
     assert refused["hint"].endswith(f"terminal attach {terminal[:8]}")
-    ask(laptop, "terminal.rm", terminal=terminal)
+    ask(laptop, "terminal.remove", terminal=terminal)

@@ -127,7 +127,7 @@ def test_terminals_are_listed_with_git_and_found_by_name(machines: list[Node]) -
     assert ask(laptop, "session.show", session="desk:logs")["state"]["terminal"] == terminal
     for node in machines:
         assert "no agent runs in the terminal logs" in node.fault("say", "logs", "hello", code=2)["message"]
-    ask(desk, "terminal.rm", terminal=terminal)
+    ask(desk, "terminal.remove", terminal=terminal)
 
 
 def test_a_look_at_the_fleet_runs_nothing_of_a_repository(machines: list[Node]) -> None:
@@ -175,7 +175,7 @@ def test_a_work_tree_begins_at_this_head_and_a_taken_branch_is_named(machines: l
     )
     shows(desk, ("x", None, None, 0, 0, 0), terminal=terminal)
     assert row["path"] in desk.fault("terminal", "new", "--worktree", "x", code=5, cwd=shop)["message"]
-    ask(desk, "terminal.rm", terminal=terminal, worktree=True)
+    ask(desk, "terminal.remove", terminal=terminal, worktree=True)
     assert (Path(row["path"]).exists(), user.git(shop, "rev-parse", "x")) == (False, head)
 
     user.git(user.home, "clone", "-q", "f4", "f4-clone")
@@ -189,7 +189,7 @@ def test_removal_is_refused_with_changes_and_force_keeps_them(machines: list[Nod
     desk = machines[0]
     shop = repository(desk, "f6")
     terminal = opened(desk, shop, "f6", worktree="y")
-    (path,) = (Path(row["path"]) for row in ask(desk, "worktrees") if row["project"] == "f6")
+    (path,) = (Path(row["path"]) for row in ask(desk, "terminal.worktrees") if row["project"] == "f6")
     write(path, {"a.txt": "edited\n", "new": "new\n"})
     assert "uncommitted work in 2 files" in desk.fault("terminal", "remove", "f6", "--worktree", code=5)["message"]
     assert [row["status"] for row in ask(desk, "fleet") if row["terminal"] == terminal] == ["unknown"]
@@ -209,8 +209,8 @@ def test_work_trees_without_a_terminal_are_listed_and_removed_together(machines:
     shop = user.repository("f2")
     user.commit(shop, {"c.txt": ""})
     for name in ("merged", "open"):
-        ask(desk, "terminal.rm", terminal=opened(desk, shop, f"in-{name}", worktree=name, start="HEAD~"))
-    (merged, unmerged) = (Path(row["path"]) for row in ask(desk, "worktrees") if row["project"] == "f2")
+        ask(desk, "terminal.remove", terminal=opened(desk, shop, f"in-{name}", worktree=name, start="HEAD~"))
+    (merged, unmerged) = (Path(row["path"]) for row in ask(desk, "terminal.worktrees") if row["project"] == "f2")
     assert not (merged / "c.txt").exists()
     user.commit(unmerged, {"d.txt": ""})
     listed = desk.run("terminal", "worktrees", "--merged")
@@ -227,8 +227,8 @@ def test_a_colon_in_the_path_of_a_work_tree_names_no_machine(machines: list[Node
     desk = machines[0]
     shop = User(desk.user).repository("with:colon")
     desk.run("terminal", "remove", opened(desk, shop, "first-colon", worktree="first-colon"), "--worktree", cwd=shop)
-    ask(desk, "terminal.rm", terminal=opened(desk, shop, "colon", worktree="colon"))
-    (path,) = (Path(row["path"]) for row in ask(desk, "worktrees") if row["branch"] == "colon")
+    ask(desk, "terminal.remove", terminal=opened(desk, shop, "colon", worktree="colon"))
+    (path,) = (Path(row["path"]) for row in ask(desk, "terminal.worktrees") if row["branch"] == "colon")
     (desk.user / "my:trees").symlink_to(path.parent)
     desk.run("terminal", "remove", str(desk.user / "my:trees" / path.name), "--worktree")
     assert not path.exists()
@@ -237,16 +237,17 @@ def test_a_colon_in_the_path_of_a_work_tree_names_no_machine(machines: list[Node
 def test_a_work_tree_with_a_session_outside_the_terminals_is_not_removed(machines: list[Node]) -> None:
     """Clean-up leaves the folder of a running session."""
     desk = machines[0]
-    ask(desk, "terminal.rm", terminal=opened(desk, repository(desk, "used"), "used", worktree="used"))
-    (path,) = (Path(row["path"]) for row in ask(desk, "worktrees") if row["project"] == "used")
+    ask(desk, "terminal.remove", terminal=opened(desk, repository(desk, "used"), "used", worktree="used"))
+    (path,) = (Path(row["path"]) for row in ask(desk, "terminal.worktrees") if row["project"] == "used")
     with subprocess.Popen(["cat"], stdin=subprocess.PIPE, cwd=path) as agent:
         note = process_note(agent.pid, session_in(desk, path), start_of(agent.pid), cwd=str(path))
         write(desk.user, {f".claude/sessions/{agent.pid}.json": json.dumps(note)})
         until(
-            "the session runs", lambda: any(row["in_use"] for row in ask(desk, "worktrees") if row["project"] == "used")
+            "the session runs",
+            lambda: any(row["in_use"] for row in ask(desk, "terminal.worktrees") if row["project"] == "used"),
         )
         assert "runs in" in desk.fault("terminal", "remove", "used", "--worktree", code=5)["message"]
-    ask(desk, "terminal.rm", terminal="used", worktree=True)
+    ask(desk, "terminal.remove", terminal="used", worktree=True)
     assert not path.exists()
 
 

@@ -209,7 +209,7 @@ def test_move(fleet: Fleet) -> None:
     written.write(here.user / ".claude")
     wait_listed(here, written.session)
     there = stranger(fleet, here, lambda node: trust(node, here))
-    assert operate(here, "move", session=written.session, node=there.name)["name"] == there.name
+    assert operate(here, "session.move", session=written.session, node=there.name)["name"] == there.name
 
 
 def test_skills(fleet: Fleet) -> None:

@@ -267,7 +267,7 @@ class RecordingClient(NodeClient):
         self.calls: list[tuple[str, dict[str, Any]]] = []
         self.streams: list[tuple[str, asyncio.Queue[Any]]] = []
         self.events: dict[str, list[dict[str, Any]]] = {}
-        self.endless = {"terminal.view", "logs", "move"}
+        self.endless = {"terminal.view", "logs", "session.move"}
         self.answers: dict[str, Any] = {
             "answer": {"line": None, "note": None},
             "job.list": {"jobs": []},

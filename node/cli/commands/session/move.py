@@ -63,7 +63,7 @@ def _ask(console: Console, operation: str, args: dict[str, object]) -> dict[str,
 
 def _move(arguments: argparse.Namespace, console: Console) -> int:
     args = {name: getattr(arguments, name) for name in ("node", "back", "here", "yes_executes")}
-    found = _ask_by_name(console, "move", arguments.session, args)
+    found = _ask_by_name(console, "session.move", arguments.session, args)
     return console.show(found, _print_moved, arguments)
 
 
@@ -81,4 +81,4 @@ def _print_moved(console: Console, found: Any, arguments: argparse.Namespace) ->
 
 def fork(console: Console, session: str, node: str | None, name: str) -> dict[str, Any]:
     """Open a copy of a session in a new terminal; returns the fields of ``new``."""
-    return dict(_ask_by_name(console, "move.fork", session, {"node": node, "name": name}))
+    return dict(_ask_by_name(console, "terminal.new.fork", session, {"node": node, "name": name}))

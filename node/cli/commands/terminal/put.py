@@ -32,7 +32,7 @@ def _put(arguments: argparse.Namespace, console: Console) -> int:
         console,
         "terminal put",
         arguments.terminal,
-        lambda id_: console.call("put", args | {"terminal": id_}, data=content, timeout_s=None),
+        lambda id_: console.call("terminal.put", args | {"terminal": id_}, data=content, timeout_s=None),
     )
     return console.show_line(stored, shown(stored["path"]))
 

@@ -39,7 +39,7 @@ def _order(console: Console, act: str, terminal: str, **more: object) -> Any:
         args = {"terminal": id_, **more}
         return console.call(f"terminal.{act}", args, timeout_s=None, on_event=console.show_event)
 
-    return with_any_name(console, f"terminal {'remove' if act == 'rm' else act}", terminal, send)
+    return with_any_name(console, f"terminal {act}", terminal, send)
 
 
 def _rename(arguments: argparse.Namespace, console: Console) -> int:
@@ -76,7 +76,7 @@ def _remove(arguments: argparse.Namespace, console: Console) -> int:
         os.path.abspath(one) if arguments.worktree and is_relative(one) else one for one in arguments.ids
     ):
         try:
-            removed.append(found := _order(console, "rm", id_, worktree=arguments.worktree, force=arguments.force))
+            removed.append(found := _order(console, "remove", id_, worktree=arguments.worktree, force=arguments.force))
         except NodeError as error:
             if removed and console.as_json:
                 error.message += f" (removed before it: {', '.join(one['title'] for one in removed)})"

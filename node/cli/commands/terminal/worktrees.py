@@ -34,7 +34,7 @@ def register(parser: argparse.ArgumentParser) -> None:
 
 
 def _list(arguments: argparse.Namespace, console: Console) -> int:
-    found: Any = console.call("worktrees", {"merged": arguments.merged}, timeout_s=WAIT_S)
+    found: Any = console.call("terminal.worktrees", {"merged": arguments.merged}, timeout_s=WAIT_S)
     return console.show(found, _print_worktrees, arguments)
 
 

@@ -130,7 +130,8 @@ OPERATIONS: dict[str, dict[str, object] | Apart] = {
         peers profile.reject profile.show projects retry role.agents role.free role.list role.show role.suggest
         rules.machines run.follow run.machines run.names session.changes session.context session.conversation
         session.diff session.recent session.show session.turns session.wait share.list space.show spend ssh.list status
-        task tasks terminal.kill terminal.rm terminal.screen topology trust.show wait work.task workers worktrees
+        task tasks terminal.kill terminal.remove terminal.screen terminal.worktrees topology trust.show wait work.task
+        workers
         """
     ),
     # An agent's own hook checks the commands that it gives to these.

@@ -103,7 +103,7 @@ def test_a_terminals_copy(pair: list[Machine], agent: str, mode: str):
         mini.enter(terminal, agent, next(mini.node.home.glob(f"tasks/{terminal[:8]}*/tree")))
         mini.prompt(terminal, *shop.steps, f"SAY {shop.top.name}")
         assert shop.arrived(mini.agents.models) == {"open"}
-        ask(laptop.node, "terminal.rm", terminal=terminal)
+        ask(laptop.node, "terminal.remove", terminal=terminal)
     finally:
         mini.node.run("config", "set", "tasks.sandbox", "auto")
 
@@ -121,7 +121,7 @@ def test_a_moved_session(pair: list[Machine], agent: str, mode: str):
     mini.enter(moved["terminal"], agent, Path(moved["folder"]))
     mini.prompt(moved["terminal"], *shop.steps, f"SAY {shop.top.name}")
     assert shop.arrived(mini.agents.models) == {"open"}
-    ask(mini.node, "terminal.rm", terminal=moved["terminal"])
+    ask(mini.node, "terminal.remove", terminal=moved["terminal"])
 
 
 def test_a_jobs_writers_and_their_read_only_reviewers(tmp_path: Path):

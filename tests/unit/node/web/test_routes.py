@@ -157,7 +157,7 @@ async def test_an_attached_file_has_a_bound_and_one_sender(web: Web) -> None:
     rest = {"session": "s", "upload": begun[0]["upload"], "offset": 3, "data_b64": "YWJj"}
     with pytest.raises(Refused, match="no longer here"):
         await web.ask(FILES, token_of("device", "say", id_="b"), **rest)
-    web.replies["put"] = {"path": "/a.png"}
+    web.replies["terminal.put"] = {"path": "/a.png"}
     assert (await web.ask(FILES, PAGE, **rest))["path"] == "/a.png"
 
 

@@ -104,7 +104,7 @@ async def test_another_prefix_is_named_and_leaves_ctrl_b_to_the_program():
 async def test_orders_ask_first_and_stay_with_their_row():
     rows = [row("a", machine="mini"), row("b", project="web")]
     async with screen(state_of(*rows)) as app:
-        app.client.answers["terminal.rm"] = {"kept": None}
+        app.client.answers["terminal.remove"] = {"kept": None}
         await press(app, B, "x", "enter", B, "R", "n", B, "Q", "escape", B, "X", "escape")
         assert {verb for verb, _ in app.client.calls if verb.startswith("terminal.")} <= {"terminal.screen"}
         await press(app, B, ",", "ctrl+u", *"new", "enter", B, "R", "R", B, "X", "f", "enter", B, "Q", "y", "x")
@@ -115,7 +115,7 @@ async def test_orders_ask_first_and_stay_with_their_row():
         assert await asked(app, "terminal.kill") == {"terminal": "terminal-a"}
         assert await asked(app, "terminal.restart") == {"terminal": "terminal-a", "yes": True}
         assert await asked(app, "terminal.rename") == {"terminal": "terminal-a", "name": "new"}
-        assert await asked(app, "terminal.rm") == {"terminal": "terminal-a", "worktree": True, "force": True}
+        assert await asked(app, "terminal.remove") == {"terminal": "terminal-a", "worktree": True, "force": True}
         assert await asked(app, "terminal.close_all") == {}
 
 
@@ -203,7 +203,7 @@ async def test_the_menu_has_the_actions_of_the_row_and_says_why_one_is_refused()
         await shows(app, "not now", "Set the role", "Ctrl-b , ")
         assert "unheard of" not in text_of(app)
         await press(app, "escape", *by_menu("move"), "m", "enter")
-        assert await asked(app, "move") == {"session": "session-a", "node": "mini~mini"}
+        assert await asked(app, "session.move") == {"session": "session-a", "node": "mini~mini"}
         await press(app, *by_menu("compact"))
         await shows(app, "it is in the middle of a turn")
         assert not app.client.asked("terminal.type")

@@ -56,7 +56,11 @@ NEED_A_YES = {
     "terminal restart api": ({"terminal.restart": Once(refusal("running"))}, "terminal.restart", {"yes": True}),
     "terminal kill mini": (ASKING | {"terminal.kill": Once(unknown())}, "terminal.kill", {"terminal": "t" * 26}),
     "stop api": (SHELL, "terminal.kill", {"terminal": "t" * 26}),
-    "session move s1 mini": ({"move": Once(refusal("untracked"))}, "move", {"untracked": True, "abandon": False}),
+    "session move s1 mini": (
+        {"session.move": Once(refusal("untracked"))},
+        "session.move",
+        {"untracked": True, "abandon": False},
+    ),
     "rule drill": ({"gate.drill": Once(refusal("needs_yes"))}, "gate.drill", {"confirmed": "refused"}),
     "allow api": (ASKING, "answer", {"answer": "allow", "digest": "d1"}),
     "inbox answer iiii secret": (ASKING | {"answer": Once(refusal("needs_yes"))}, "answer", {"secret": True}),
