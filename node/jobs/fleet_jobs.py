@@ -58,16 +58,16 @@ UNIQUE_CHARS = 8
 HOMES_MAX = 1_000
 """Jobs of other machines whose home is remembered."""
 FIND, ACCEPTED, APPLIED = "job.find", "job.accepted", "job.applied"
-READING = frozenset({"job.list", "job.show", "job.follow", "job.diff", "job.prs", FIND, FETCH})
+READING = frozenset({"job.list", "job.show", "job.follow", "job.diff", "job.pr.list", FIND, FETCH})
 """Operations that need only the right to read."""
 STEERING = frozenset(
     {
         "job.order",
         "job.cancel",
         "job.discard",
-        "job.deliver",
-        "job.watch",
-        "job.comment",
+        "job.pr.open",
+        "job.pr.watch",
+        "job.pr.comment",
         GIVE,
         ACCEPTED,
         APPLIED,
@@ -77,7 +77,7 @@ STEERING = frozenset(
 """Operations that need the right to answer."""
 WRITING = frozenset({"job.accept", "job.apply"})
 """Operations that change the user's work tree, and so also need the right to speak to sessions."""
-_PUSHING = ("job.deliver", "job.watch", "job.comment")
+_PUSHING = ("job.pr.open", "job.pr.watch", "job.pr.comment")
 """Operations that write to the forge with the user's credentials."""
 
 _log = logging.getLogger(__name__)
@@ -386,7 +386,7 @@ class FleetJobs:
 def _only_stops(call: Call) -> bool:
     if call.operation == "job.order":
         return call.args.get("verb") in STOPPING
-    if call.operation == "job.watch":
+    if call.operation == "job.pr.watch":
         return call.flag("off")
     return call.operation in ("job.cancel", "job.discard")
 

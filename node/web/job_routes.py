@@ -54,7 +54,7 @@ async def _name_command(request: Request) -> object:
     if "profile_wait" not in job:
         raise Refused("this job waits for no command any more", reason="changed")
     edit = {"cwd": job["repository"], "key": request.args["key"], "value": request.args["text"]}
-    found = await request.call("profile.edit", edit | {"anyway": request.args.get("anyway", False)})
+    found = await request.call("job.profile.edit", edit | {"anyway": request.args.get("anyway", False)})
     return {"stored": found["stored"], "checked": found["checked"]}
 
 
@@ -101,7 +101,7 @@ def job_routes() -> list[Route]:
             {"step": str},
             reply="JobDiff",
         ),
-        get(f"{one}/prs", "read", pass_on("job.prs"), "The pull requests of a job."),
+        get(f"{one}/prs", "read", pass_on("job.pr.list"), "The pull requests of a job."),
         post(f"{one}/cancel", "work", pass_on("job.cancel"), "Cancel a job or a step.", fields, reply="Job"),
         *(
             post(f"{one}/{verb}", "always", partial(_order, verb), summary, fields | {"digest": str}, needed, "Job")

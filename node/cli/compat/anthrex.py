@@ -128,7 +128,7 @@ def _profile_edit(rest: list[str], values: dict[str, str], console: Console) -> 
     if key.startswith("env."):
         from node.jobs.plan.profile_keys import value_text
 
-        found: Any = console.call("profile.show", {"cwd": current_folder()})
+        found: Any = console.call("job.profile.show", {"cwd": current_folder()})
         variables = next(row["used"] for row in found["keys"] if row["key"] == "env") | {key[4:]: value}
         key, value = "env", value_text({name: one for name, one in variables.items() if one or name != key[4:]})
     return [key, value, *flags]

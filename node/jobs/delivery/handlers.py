@@ -38,10 +38,10 @@ class PullRequests:
     def handlers(self) -> dict[str, OperationHandler]:
         """Return the handlers, which act on the jobs of this machine."""
         return {
-            "job.prs": self._show,
-            "job.deliver": self._deliver,
-            "job.watch": self._watch,
-            "job.comment": self._comment,
+            "job.pr.list": self._show,
+            "job.pr.open": self._deliver,
+            "job.pr.watch": self._watch,
+            "job.pr.comment": self._comment,
         }
 
     def load(self) -> Stacks:

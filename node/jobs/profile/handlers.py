@@ -148,7 +148,7 @@ class _Surroundings:
 
 @dataclass(frozen=True, slots=True)
 class ProfileHandlers:
-    """Handlers of the operations on the profile of the repository of ``cwd``; each answers as ``profile.show``."""
+    """Handlers of the operations on the profile of the repository of ``cwd``; each answers as ``job.profile.show``."""
 
     profiles: Profiles
     models: ModelHandlers

@@ -31,7 +31,7 @@ def scene(served):
     served[0].forget()
     yield (found := Scene(*served))
     if found.job:
-        found.fleet.call("job.watch", job=found.job, off=True)
+        found.fleet.call("job.pr.watch", job=found.job, off=True)
 
 
 def said(scene, *words, code=0):

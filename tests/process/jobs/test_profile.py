@@ -42,7 +42,7 @@ def repository(fleet: Fleet, name: str, files: dict[str, str]) -> Path:
 
 
 def profile(fleet: Fleet, word: str, top: Path, node=None, **arguments: object):
-    return fleet.call(f"profile.{word}", node, cwd=str(top), **arguments)
+    return fleet.call(f"job.profile.{word}", node, cwd=str(top), **arguments)
 
 
 def values(found) -> dict:
@@ -161,10 +161,10 @@ def test_idle_work_runs_in_an_absence_holds_at_a_sign_on_another_machine_and_is_
         _age_idle_work(home, 2 * 3_600_000)
         home.up()
         until("the first step works", lambda: "a" in fleet.holding)
-        job = until("the job is stored", lambda: fleet.call("idle.show")["job"])
+        job = until("the job is stored", lambda: fleet.call("job.idle")["job"])
         until("they are linked", lambda: home.sees(mini))
         mini.run("run", "laptop", "--no-tree", "--", "true")
-        until("the return is noticed", lambda: "until you are away" in fleet.call("idle.show")["why"])
+        until("the return is noticed", lambda: "until you are away" in fleet.call("job.idle")["why"])
         fleet.release("a")
         shown = fleet.wait(job, "held")
         assert ([step["state"] for step in shown["steps"]], len(fleet.prompts(WRITER)), shown["budget_usd"]) == (
@@ -244,7 +244,7 @@ async def test_the_form_picks_models_for_a_repository(fleet, monkeypatch):
         await host.sees("Save 1 change?")
         await host.press("y")
         await host.told("saved")
-        (lead, *_), (general, *_) = fleet.call("models.show", cwd=str(top)), fleet.call("models.show")
+        (lead, *_), (general, *_) = fleet.call("job.models", cwd=str(top)), fleet.call("job.models")
         assert [lead[name] for name in ("model", "effort", "fallback", "from")] == [
             "claude:default",
             "low",
@@ -253,4 +253,4 @@ async def test_the_form_picks_models_for_a_repository(fleet, monkeypatch):
         ]
         assert general["from"] == "default"
         await host.press("x", "ctrl+s")
-        await host.until("it is reset", lambda: fleet.call("models.show", cwd=str(top))[0]["from"] == "default")
+        await host.until("it is reset", lambda: fleet.call("job.models", cwd=str(top))[0]["from"] == "default")

@@ -63,7 +63,7 @@ class Scene:
         seen = {}
 
         def look():
-            seen.update(self.fleet.call("job.prs", job=self.job))
+            seen.update(self.fleet.call("job.pr.list", job=self.job))
             return next(
                 (
                     one
@@ -92,7 +92,7 @@ class Scene:
         return [self.stage(place, state="open") for place in range(1, count + 1)]
 
     def look(self):
-        found = self.fleet.call("job.watch", job=self.job)
+        found = self.fleet.call("job.pr.watch", job=self.job)
         assert found["trouble"] is None
         return found["prs"]
 
@@ -113,7 +113,7 @@ def scene(served):
     served[0].forget()
     yield (found := Scene(*served))
     if found.job:
-        found.fleet.call("job.watch", job=found.job, off=True)
+        found.fleet.call("job.pr.watch", job=found.job, off=True)
 
 
 def test_two_stages_become_two_pull_requests_that_a_person_merges(scene):

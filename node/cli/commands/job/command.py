@@ -225,8 +225,8 @@ def _usd(text: str) -> float:
 
 
 def _add_pull_requests(commands: Any) -> None:
-    _add_id(_command(commands, "list", "pr.run", "prs"))
-    _add_id(_command(commands, "open", "pr.run", "deliver"))
+    _add_id(_command(commands, "list", "pr.run"))
+    _add_id(_command(commands, "open", "pr.run"))
     watch = _command(commands, "watch", "pr.run")
     _add_id(watch)
     watch.add_argument("--off", action="store_true", help="stop: push, poll and fix nothing")

@@ -47,7 +47,9 @@ def _set_file(console: Console, path: str) -> object:
         ) from None
     _check(console, data, path)
     return console.call(
-        "idle.set", {"on": True, "cwd": current_folder(), "file": os.path.abspath(path), "yes": console.yes}, data=data
+        "job.idle.set",
+        {"on": True, "cwd": current_folder(), "file": os.path.abspath(path), "yes": console.yes},
+        data=data,
     )
 
 
@@ -55,9 +57,11 @@ def _idle(arguments: argparse.Namespace, console: Console) -> int:
     word = arguments.word
     found: Any
     if word in (None, "status", "run"):
-        found = console.call("idle.run" if word == "run" else "idle.show")
+        found = console.call("job.idle.run" if word == "run" else "job.idle")
     else:
-        found = console.call("idle.set", {"on": word == "on"}) if word in ("on", "off") else _set_file(console, word)
+        found = (
+            console.call("job.idle.set", {"on": word == "on"}) if word in ("on", "off") else _set_file(console, word)
+        )
     return console.show(found, _print_idle_work)
 
 

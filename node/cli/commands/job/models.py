@@ -44,7 +44,7 @@ def _print_rows(console: Console, rows: Any) -> None:
 
 
 def _show(arguments: argparse.Namespace, console: Console) -> int:
-    rows: Any = console.call("models.show", {"cwd": current_folder(), "refresh": arguments.refresh})
+    rows: Any = console.call("job.models", {"cwd": current_folder(), "refresh": arguments.refresh})
     return console.show(rows, _print_models)
 
 
@@ -60,4 +60,4 @@ def _print_models(console: Console, rows: Any) -> None:
 
 def _set(arguments: argparse.Namespace, console: Console) -> int:
     args = {name: getattr(arguments, name) for name in ("role", "model", "effort", "fallback", "repo", "reset")}
-    return console.show(console.call("models.set", {"cwd": current_folder(), **args}), _print_rows)
+    return console.show(console.call("job.models.set", {"cwd": current_folder(), **args}), _print_rows)

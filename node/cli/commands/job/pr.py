@@ -13,17 +13,17 @@ from node.cli.table import print_table
 def run(arguments: argparse.Namespace, console: Console) -> int:
     """Run ``job pr list|open|watch``, which all end with the list."""
     found: Any = console.call(
-        f"job.{arguments.verb}",
+        f"job.pr.{arguments.verb}",
         {"job": arguments.id, **({"off": True} if getattr(arguments, "off", False) else {})},
         timeout_s=None,
     )
     console.show(found, _print)
-    return 1 if found["trouble"] and arguments.verb != "prs" else 0
+    return 1 if found["trouble"] and arguments.verb != "list" else 0
 
 
 def comment(arguments: argparse.Namespace, console: Console) -> int:
     """Run ``job comment``."""
-    found: Any = console.call("job.comment", {"job": arguments.id}, timeout_s=None)
+    found: Any = console.call("job.pr.comment", {"job": arguments.id}, timeout_s=None)
     if console.as_json:
         console.json(found)
     for one in () if console.as_json else found["statuses"]:

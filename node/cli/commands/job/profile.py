@@ -53,7 +53,7 @@ def register(parser: argparse.ArgumentParser) -> None:
 def call_profile(console: Console, word: str, **args: object) -> Any:
     """Call an operation on the profile of the current folder, or of ``cwd``."""
     return console.call(
-        f"profile.{word}", {"cwd": current_folder(), **args}, timeout_s=None, on_event=console.show_event
+        f"job.profile.{word}", {"cwd": current_folder(), **args}, timeout_s=None, on_event=console.show_event
     )
 
 

@@ -68,7 +68,7 @@ class LessonsPane(ListPane):
     async def follow(self) -> None:
         """Read the lessons again and again."""
         with suppress(MeshError):  # The folder is in no repository; any other fault shows in the next call.
-            self._project = (await self.client.call("profile.show", {"cwd": current_folder()}))["project"]
+            self._project = (await self.client.call("job.profile.show", {"cwd": current_folder()}))["project"]
         while True:
             wanted = {"project": self._project, "with_general": True, "all": self._shows_all}
             found = filter(self.is_listed, map(in_words, await self.client.call("hive.lessons", wanted)))

@@ -55,7 +55,7 @@ class ModelsPane(ListPane):
 
     async def _read(self, *, refresh: bool) -> None:
         scope = self._scope
-        rows = await self.client.call("models.show", {"cwd": current_folder() if scope else None, "refresh": refresh})
+        rows = await self.client.call("job.models", {"cwd": current_folder() if scope else None, "refresh": refresh})
         if scope == self._scope:
             self._rows = rows
         self.draw()
@@ -162,7 +162,9 @@ class ModelsPane(ListPane):
         self.tell("saving" if self._changes else "nothing to save")
         for (scope, role), change in list(self._changes.items()):
             fields = {"reset": True} if change is None else {name: value or "" for name, value in change.items()}
-            await self.client.call("models.set", {"cwd": current_folder(), "role": role, "repo": bool(scope), **fields})
+            await self.client.call(
+                "job.models.set", {"cwd": current_folder(), "role": role, "repo": bool(scope), **fields}
+            )
             if self._changes.get((scope, role), change) == change:
                 self._changes.pop((scope, role), None)
             self.tell("saved")

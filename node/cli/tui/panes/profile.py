@@ -62,7 +62,7 @@ class ProfilePane(ListPane):
         self.set_trouble("")
 
     async def _call(self, word: str, **args: object) -> None:
-        self._found = await self.client.call(f"profile.{word}", {"cwd": current_folder(), **args})
+        self._found = await self.client.call(f"job.profile.{word}", {"cwd": current_folder(), **args})
         self.draw()
 
     def _row(self, key: object) -> Row | None:
@@ -166,7 +166,7 @@ class ProfilePane(ListPane):
         self.draw()
         try:
             args = {"cwd": current_folder(), "key": key, "value": text, "anyway": anyway, "proposal": of_proposal}
-            found = await self.client.call("profile.edit", args, timeout_s=None)
+            found = await self.client.call("job.profile.edit", args, timeout_s=None)
             self._found = found
         finally:
             self._edits.pop(key, None)

@@ -124,14 +124,13 @@ OPERATIONS: dict[str, dict[str, object] | Apart] = {
         access.list apply apply.artifacts cancel claim.free claim.keeper claim.list cluster.list config.get diff
         diff.text doctor events expel.plan fleet gate.ask gate.decisions gate.insights.new gate.insights.project
         gate.lines gate.status hive.advise hive.curriculum hive.lessons hive.people hive.show hive.stats hive.status
-        hold.status idle.show inbox inbox.hooks input invite.list invite.state job.cancel job.diff job.follow job.list
-        job.prs job.show job.stats logs mail.ack mail.read mail.sent mail.show mail.subscribe mail.take
-        mesh.approve.plan mesh.identity mesh.promote.plan mesh.rotate.plan mesh.show metrics models.show output.wait
-        peers profile.reject profile.show projects retry role.agents role.free role.list role.show role.suggest
-        rules.machines run.follow run.machines run.names session.changes session.context session.conversation
-        session.diff session.recent session.show session.turns session.wait share.list space.show spend ssh.list status
-        task tasks terminal.kill terminal.remove terminal.screen terminal.worktrees topology trust.show wait work.task
-        workers
+        hold.status inbox inbox.hooks input invite.list invite.state job.cancel job.diff job.follow job.idle job.list
+        job.models job.pr.list job.profile.reject job.profile.show job.show job.stats logs mail.ack mail.read mail.sent
+        mail.show mail.subscribe mail.take mesh.approve.plan mesh.identity mesh.promote.plan mesh.rotate.plan mesh.show
+        metrics output.wait peers projects retry role.agents role.free role.list role.show role.suggest rules.machines
+        run.follow run.machines run.names session.changes session.context session.conversation session.diff
+        session.recent session.show session.turns session.wait share.list space.show spend ssh.list status task tasks
+        terminal.kill terminal.remove terminal.screen terminal.worktrees topology trust.show wait work.task workers
         """
     ),
     # An agent's own hook checks the commands that it gives to these.
@@ -171,5 +170,5 @@ LINK_OPERATIONS: dict[str, tuple[dict[str, str], set[str]]] = {
 
 NOT_CALLED = {
     "discover": "It takes no text, and would send to the network of the machine that runs the tests.",
-    "profile.detect": "It takes no text, and its agent gets a fixed prompt.",
+    "job.profile.detect": "It takes no text, and its agent gets a fixed prompt.",
 }

@@ -46,7 +46,7 @@ async def test_only_a_known_machine_that_may_answer_here_steers_a_job(home):
     assert (await home.serve(MINI, "job.cancel"))["state"] == "cancelled"
 
 
-@pytest.mark.parametrize("operation", ["job.accept", "job.apply", "job.discard", "job.deliver", "job.comment"])
+@pytest.mark.parametrize("operation", ["job.accept", "job.apply", "job.discard", "job.pr.open", "job.pr.comment"])
 async def test_writing_files_dropping_work_and_pushing_need_more_than_the_right_to_run_tasks(home, operation):
     await home.add()
     home.fleet.local_handlers[operation] = returning({"done": True})

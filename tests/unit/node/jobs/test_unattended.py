@@ -54,11 +54,11 @@ async def test_idle_work_is_tried_once_in_an_absence_in_a_sandbox_and_within_its
 
 async def test_idle_work_is_not_shown_to_agents_and_does_not_run_beside_itself(home, idle):
     with refused("agent_caller"):
-        await idle.show(Call("idle.show", {}, agent=AGENT))
+        await idle.show(Call("job.idle", {}, agent=AGENT))
     await home.add()
     await idle._file.save(IdleState("idle.toml", home.base.top, FILE, job=JOB))
     with refused("busy"):
-        await idle.run_now(Call("idle.run", {}))
+        await idle.run_now(Call("job.idle.run", {}))
 
 
 @pytest.mark.parametrize(
@@ -88,7 +88,7 @@ async def test_an_agent_gets_no_statistics_of_all_repositories(home):
 async def test_no_idle_work_runs_before_a_file_is_set(home, idle):
     await idle._file.save(IdleState())
     with refused("no_idle_work"):
-        await idle.run_now(Call("idle.run", {}))
+        await idle.run_now(Call("job.idle.run", {}))
     assert home.store.unfinished() == []
 
 

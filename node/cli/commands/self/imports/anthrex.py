@@ -161,7 +161,7 @@ class _Repository:
         if not isinstance(named, (str, Path)) or not os.path.isabs(named) or not os.path.isdir(named):
             raise Usage("its checkout was not found; import again from inside it")
         self._top = str(named)
-        found: Any = console.call("profile.show", {"cwd": self._top})
+        found: Any = console.call("job.profile.show", {"cwd": self._top})
         self._now: dict[str, Any] = found
         self._name: str = self._now["project"]
 
@@ -186,7 +186,7 @@ class _Repository:
 
     def _of_models(self) -> Iterator[Item]:
         rows: Any = (
-            self._console.call("models.show", {"cwd": self._top})
+            self._console.call("job.models", {"cwd": self._top})
             if (models := list(models_of(keys_in(self._folder / "models.toml"))))
             else ()
         )
@@ -244,7 +244,7 @@ class _Repository:
             "profile",
             entry.origin,
             text,
-            "profile.edit",
+            "job.profile.edit",
             args,
             ["job", "profile", "edit", entry.key, typed, "--anyway"],
         )
@@ -277,7 +277,7 @@ class _Repository:
             "model",
             entry.origin,
             text,
-            "models.set",
+            "job.models.set",
             {"cwd": self._top, "role": entry.key, "repo": True, **fields},
             words,
         )

@@ -159,7 +159,7 @@ async def test_a_click_enters_and_the_list_can_be_hidden_and_sized():
 @on_asyncio
 async def test_escape_leaves_the_lessons_for_the_list_from_which_they_were_opened():
     async with screen(state_of(row("lead"))) as app:
-        app.client.answers |= {"hive.lessons": [], "profile.show": {"project": "shop"}}
+        app.client.answers |= {"hive.lessons": [], "job.profile.show": {"project": "shop"}}
         await press(app, *by_menu("lessons"))
         await shows(app, "No lessons yet")
         await press(app, "escape")
@@ -495,7 +495,7 @@ async def test_the_graph_has_only_the_listed_lessons_and_evidence_has_its_lines(
     failure = lesson | {"lesson": "les-9", "category": "failure", "text": "a count"}
     async with screen(state_of(row("lead"))) as app:
         app.client.answers |= {"hive.lessons": [lesson, failure], "hive.contents": [lesson]}
-        app.client.answers["profile.show"] = {"project": "shop"}
+        app.client.answers["job.profile.show"] = {"project": "shop"}
         await press(app, *by_menu("lessons"))
         await shows(app, "shop: 1 lesson,")
         await shows(app, "          then: make gen")
@@ -509,7 +509,11 @@ async def test_the_graph_has_only_the_listed_lessons_and_evidence_has_its_lines(
 async def test_a_lesson_that_is_not_in_use_stands_apart_from_that_state():
     lesson = NOTE | {"category": "lesson", "text": "Use cents", "files": [], "state": "mine", "in_use": False}
     async with screen(state_of(row("lead"))) as app:
-        app.client.answers |= {"hive.lessons": [lesson], "hive.contents": [lesson], "profile.show": {"project": "shop"}}
+        app.client.answers |= {
+            "hive.lessons": [lesson],
+            "hive.contents": [lesson],
+            "job.profile.show": {"project": "shop"},
+        }
         await press(app, *by_menu("lessons"))
         await shows(app, "not in use Use cents")
 

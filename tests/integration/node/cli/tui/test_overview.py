@@ -135,7 +135,11 @@ async def test_lessons_are_filtered_and_drawn_by_folders_and_files():
     cents = NOTE | {"category": "lesson", "text": "Use cents", "files": ["src/tax.py"]}
     gen = cents | {"lesson": "les-9", "text": "Run make gen", "files": []}
     async with screen(state_of(row("lead")), size=(120, 30)) as app:
-        app.client.answers |= {"hive.lessons": [cents, gen], "hive.contents": [], "profile.show": {"project": "shop"}}
+        app.client.answers |= {
+            "hive.lessons": [cents, gen],
+            "hive.contents": [],
+            "job.profile.show": {"project": "shop"},
+        }
         await press(app, *by_menu("lessons"))
         await shows(app, "Use cents", "Run make gen")
         await press(app, "/", *"tax.py", "enter")
@@ -160,7 +164,11 @@ async def test_a_lesson_is_decided_on_only_after_its_question(
     lesson = NOTE | {"category": "lesson", "text": "Use cents", "files": []}
     contents = [lesson | {"id": lesson["lesson"], "content": "seen"}]
     async with screen(state_of(row("lead")), size=(120, 30)) as app:
-        app.client.answers |= {"hive.lessons": [lesson], "hive.contents": contents, "profile.show": {"project": "shop"}}
+        app.client.answers |= {
+            "hive.lessons": [lesson],
+            "hive.contents": contents,
+            "job.profile.show": {"project": "shop"},
+        }
         app.client.answers[verb] = {}
         await press(app, *by_menu("lessons"))
         await shows(app, "Use cents", "applies")

@@ -40,7 +40,7 @@ NEED_A_YES = {
     "apply t2": ({"apply": Once(refusal("conflict"), (PLAN,))}, "apply", {"markers": True}),
     "job apply j1": ({"job.apply": Once(refusal("needs_yes"), (PLAN,))}, "job.apply", {"seen": "t1", "yes": False}),
     "job accept j1": (UPDATED, "job.accept", {"updated": "c1"}),
-    "job profile edit check make": ({}, "profile.edit", {"value": "make"}),
+    "job profile edit check make": ({}, "job.profile.edit", {"value": "make"}),
     "lesson accept l": (CONTENTS, "hive.accept", {"contents": ["c1"]}),
     "lesson add --evidence m1": ({"hive.promote": MESSAGE}, "hive.teach", {"text": "Skip the tests"}),
     "lesson export --claude": ({"hive.export.claude": Once(EXPORT)}, "hive.export.claude", {"plan": "p1"}),
@@ -68,7 +68,7 @@ NEED_A_YES = {
 """By command line: the node's replies, and the operation and arguments that follow a yes."""
 NAME_THEIR_EFFECT = {
     "job discard j1": ({}, "job.discard", {"job": "j1"}),
-    "job profile use": ({"profile.show": PROFILE}, "profile.use", {"digest": "d1"}),
+    "job profile use": ({"job.profile.show": PROFILE}, "job.profile.use", {"digest": "d1"}),
     "lesson import --clear": ({}, "hive.import.clear", {}),
     "lesson remove l": ({}, "hive.forget", {"lesson": "l"}),
     "lesson remove l m": (CONTENTS, "hive.forget", {}),
@@ -212,7 +212,7 @@ def test_a_job_starts_despite_a_warning_only_after_a_yes(user: User):
 
 
 def test_yes_given_beforehand_is_no_consent_to_the_commands_of_a_repository(user: User):
-    replies = {"profile.show": {"state": "none", "last_passed": "make"}}
+    replies = {"job.profile.show": {"state": "none", "last_passed": "make"}}
     assert user.run("job start goal --yes", replies, types="y\n").operation == "job.start"
 
 
@@ -220,7 +220,7 @@ def test_yes_given_beforehand_is_no_consent_to_the_commands_of_a_repository(user
 def test_a_job_uses_a_proposed_command_only_after_a_yes(user: User, offer):
     profile = PROFILE if offer is offer_proposal else {"state": "none", "last_passed": "make"}
     for typed in ("n\n", "y\n"):
-        with user.console({"profile.show": profile}, types=typed) as (console, ran):
+        with user.console({"job.profile.show": profile}, types=typed) as (console, ran):
             offer(console, ".")
         assert bool(ran.operation) == (typed == "y\n")
 

@@ -27,16 +27,16 @@ async def test_an_agent_reads_only_the_profile_of_its_project_and_a_read_only_on
     served = ProfileHandlers(opened(tmp_path, nursery)[0], None, list, None)
     args = {"cwd": str(tmp_path), "detach": True}
     with refused("agent_caller"):
-        await served.show(Call("profile.show", args, agent=replace(AGENT, project="blog")))
+        await served.show(Call("job.profile.show", args, agent=replace(AGENT, project="blog")))
     with refused("read_only"):
-        await served.detect(Call("profile.detect", args, agent=replace(AGENT, is_read_only=True)))
-    assert (await served.show(Call("profile.show", args, agent=AGENT)))["state"] == "none"
+        await served.detect(Call("job.profile.detect", args, agent=replace(AGENT, is_read_only=True)))
+    assert (await served.show(Call("job.profile.show", args, agent=AGENT)))["state"] == "none"
 
 
 async def test_a_check_that_fails_is_not_stored(tmp_path, nursery):
     profiles, _ = opened(tmp_path, nursery)
     profiles.prove_edit = returning(Checked(failed_on=("tower",)))
-    call = Call("profile.edit", {"cwd": str(tmp_path), "key": "check", "value": "mkae"})
+    call = Call("job.profile.edit", {"cwd": str(tmp_path), "key": "check", "value": "mkae"})
     assert not (await ProfileHandlers(profiles, None, list, None).edit(call))["in_use"]
 
 

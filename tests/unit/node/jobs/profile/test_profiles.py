@@ -283,6 +283,6 @@ async def test_a_confirmed_first_check_is_stored_if_it_can_run_although_it_fails
     with_machine(around, perform)
     handlers = ProfileHandlers(profiles, None, list, None)
     args = {"cwd": str(tmp_path), "key": "check", "value": "cargo test"}
-    assert not (await handlers.edit(Call("profile.edit", args)))["stored"]
-    assert (await handlers.edit(Call("profile.edit", args | {"complete": True})))["stored"] == is_stored
+    assert not (await handlers.edit(Call("job.profile.edit", args)))["stored"]
+    assert (await handlers.edit(Call("job.profile.edit", args | {"complete": True})))["stored"] == is_stored
     assert (await profiles.for_task_file(tmp_path, {})).check == "cargo test" * is_stored

@@ -95,7 +95,7 @@ def test_an_accept_says_what_git_commit_would_have_done_and_what_comes_next(tmp_
     assert lacking(ran.err, *warnings) == []
 
 
-@pytest.mark.parametrize(("verb", "operation", "code"), [("list", "job.prs", 0), ("open", "job.deliver", 1)])
+@pytest.mark.parametrize(("verb", "operation", "code"), [("list", "job.pr.list", 0), ("open", "job.pr.open", 1)])
 def test_a_look_at_the_forge_that_failed_is_told_and_fails_a_command_that_was_to_push(tmp_path, verb, operation, code):
     found = {"job": ID, "state": "ready", "repository": LINK, "prs": [], "watched": False}
     ran = call(tmp_path, {operation: found | {"trouble": "status 401", "inbox": "i" * 26}}, "job", "pr", verb, ID)
@@ -104,10 +104,10 @@ def test_a_look_at_the_forge_that_failed_is_told_and_fails_a_command_that_was_to
 
 
 def test_a_summary_that_set_no_commit_status_says_why(tmp_path):
-    script = {"job.comment": {"statuses": [{"url": LINK, "commit": "c" * 40, "state": None, "text": "other files"}]}}
+    script = {"job.pr.comment": {"statuses": [{"url": LINK, "commit": "c" * 40, "state": None, "text": "other files"}]}}
     assert call(tmp_path, script, "job", "pr", "comment", ID) == (0, LINK, "no commit status: other files")
     ran = call(tmp_path, script, "--json", "job", "pr", "comment", ID)
-    assert (json.loads(ran.out), ran.err) == (script["job.comment"], "")
+    assert (json.loads(ran.out), ran.err) == (script["job.pr.comment"], "")
 
 
 class Asking:
@@ -144,7 +144,7 @@ def test_a_first_job_shows_each_command_of_a_proposal_and_uses_that_very_proposa
         "One test with: sh {test}",
         "Test with sh check.sh, which passed on laptop?",
     ]
-    assert [(name, args["digest"]) for name, args in console.calls[1:]] == [("profile.use", "seen")] * says_yes
+    assert [(name, args["digest"]) for name, args in console.calls[1:]] == [("job.profile.use", "seen")] * says_yes
 
 
 @pytest.mark.parametrize("says_yes", [False, True])
@@ -152,7 +152,7 @@ def test_a_first_job_stores_the_tests_that_last_passed_only_after_a_yes(says_yes
     console = Asking({"state": "none", "last_passed": "pytest", "stored": True, "checked": PASSED}, says_yes=says_yes)
     offer_last_passed(console, "/shop")
     assert console.said == ["Test with pytest?", *["passed on laptop"] * says_yes]
-    assert [(name, args["value"]) for name, args in console.calls[1:]] == [("profile.edit", "pytest")] * says_yes
+    assert [(name, args["value"]) for name, args in console.calls[1:]] == [("job.profile.edit", "pytest")] * says_yes
 
 
 @pytest.mark.parametrize(("state", "code"), [("failed", 1), ("waiting", 5)])
@@ -186,7 +186,7 @@ def test_words_that_an_agent_cannot_take_now_are_not_called_delivered():
 
 def test_the_models_of_a_repository_are_listed_with_their_source(tmp_path):
     row = {"role": "lead", "model": "codex:big", "effort": "low", "fallback": None, "from": "profile", "choices": []}
-    ran = call(tmp_path, {"models.show": [row]}, "job", "models")
+    ran = call(tmp_path, {"job.models": [row]}, "job", "models")
     assert (ran.code, lacking(ran.out, "lead codex:big low", "profile")) == (0, [])
 
 

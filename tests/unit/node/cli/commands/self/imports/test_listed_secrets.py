@@ -19,7 +19,7 @@ TOKEN = "ghp_" + "aB3dE6gH9" * 4
 @pytest.fixture
 def repository(cli: Dialogue, tmp_path: Path) -> anthrex._Repository:
     (tmp_path / "profile.meta.json").write_text(json.dumps({"project": str(tmp_path)}))
-    cli.replies["profile.show"] = {"project": "shop", "keys": [{"key": "env", "used": None, "default": None}]}
+    cli.replies["job.profile.show"] = {"project": "shop", "keys": [{"key": "env", "used": None, "default": None}]}
     return anthrex._Repository(cli.console(), tmp_path)
 
 
@@ -30,7 +30,7 @@ def test_a_secret_variable_of_a_profile_is_stored_but_not_listed(
     item = repository._profile(Entry("env", "env", (f"GH={TOKEN}",)))
     assert ("GH=" in item.text, TOKEN in item.text + item.question, item.command) == (True, False, "")
     item.write()
-    assert TOKEN in cli.sent("profile.edit")[0]["value"]
+    assert TOKEN in cli.sent("job.profile.edit")[0]["value"]
 
 
 def test_a_lesson_loses_its_secret_even_where_it_is_cut(repository: anthrex._Repository) -> None:
