@@ -27,10 +27,8 @@ from mesh.base.names import NodeId
 from mesh.base.recent import put_newest
 from mesh.records.record import Record
 
-REVISION = 11
-"""Revision of the protocol. Machines work together only at the same one, so each release that changes a message
-raises it.
-"""
+REVISION = 12
+"""Machines work together only at the same revision. ``tests/house/test_revision.py`` has the digest of its messages."""
 PERIOD_S_MIN = 30.0
 """The shortest interval between two regular presence records of a machine; larger meshes use a longer one."""
 LIVE_PERIODS = 2.5

@@ -72,6 +72,12 @@ VERSION = NOW.wall_ms << 16
 Vectors = dict[str, Any]
 
 
+@pytest.fixture(autouse=True)
+def revision_of_the_vectors(monkeypatch: pytest.MonkeyPatch) -> None:
+    """A handshake states the revision, and is otherwise the same in all of them."""
+    monkeypatch.setattr("mesh.link.handshake.REVISION", 11)
+
+
 @cache
 def world() -> tuple[Mesh, Machine]:
     """A mesh with the founder and one more machine, always the same."""
