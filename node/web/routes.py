@@ -417,14 +417,14 @@ def make_routes(parts: WebParts, feed: Feed) -> list[Route]:
         get(
             "/api/hive/lessons/{lesson}",
             "read",
-            partial(_lesson, "hive.contents"),
+            partial(_lesson, "lesson.contents"),
             "One lesson, with the hash of its content.",
             reply="Lesson",
         ),
         post(
             "/api/hive/lessons/{lesson}/accept",
             "teach",
-            partial(_lesson, "hive.accept"),
+            partial(_lesson, "lesson.accept"),
             "Accept a lesson; `content` is the hash of the version that you read.",
             {"content": str},
             ("content",),
@@ -433,7 +433,7 @@ def make_routes(parts: WebParts, feed: Feed) -> list[Route]:
         post(
             "/api/hive/lessons/{lesson}/forget",
             "teach",
-            partial(_lesson, "hive.forget"),
+            partial(_lesson, "lesson.remove"),
             "Remove a lesson from all your machines.",
             reply="Lesson",
         ),

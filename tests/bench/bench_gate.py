@@ -71,7 +71,7 @@ def spread(here: Session, there: Session, way: str, number: int) -> float:
     else:
         write_denials(here, [command])
     while "advice" not in verb(
-        there.node, "gate.ask", cwd=str(there.cwd), tool="Bash", subject=command, verdict="none"
+        there.node, "rule.test", cwd=str(there.cwd), tool="Bash", subject=command, verdict="none"
     ):
         assert time.monotonic() < start_s + NEAR_S, "the lesson did not arrive"
         time.sleep(0.02)
@@ -95,7 +95,7 @@ def main() -> None:
             ("advise", "make inbox-0", b"advises"),
             ("auto", "pytest -q", b"behavior"),
         ):
-            verb(tower, "gate.mode", mode=mode)
+            verb(tower, "rule.mode", mode=mode)
             report(f"hook at a prompt, gate {mode}", partial(prompt, there, command, expected))
 
 

@@ -251,7 +251,7 @@ def working_day(network: Network) -> tuple[list[Node], dict[str, str]]:
     until("all sessions are listed", lambda: len(verb(laptop, "fleet")) >= 7)
     for node in nodes:
         verb(node, "hive.learn")
-    verb(nodes[0], "hive.teach", text="Prices are whole cents.", project="shop")
+    verb(nodes[0], "lesson.add", text="Prices are whole cents.", project="shop")
     return nodes, {"session": f"{mini.id}/{migrate.id}", "fixed": fixed, "tests": tests}
 
 

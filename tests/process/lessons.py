@@ -42,7 +42,7 @@ def hook(node: Node, cwd: Path, event: str = "SessionStart", agent: str = "claud
 
 def curriculum(node: Node, project: str) -> str:
     """Ask for the text that a session of a project would get."""
-    return verb(node, "hive.curriculum", cwd="/", project=project)["text"]
+    return verb(node, "lesson.list.prompt", cwd="/", project=project)["text"]
 
 
 def lesson_with(node: Node, text: str, **equal: object) -> dict[str, Any]:
@@ -56,8 +56,8 @@ def lesson_with(node: Node, text: str, **equal: object) -> dict[str, Any]:
 
 def accept(node: Node, text: str) -> str:
     """Accept the lesson whose text contains some words; returns its id."""
-    (row,) = verb(node, "hive.contents", lessons=[lesson_with(node, text)["lesson"]])
-    verb(node, "hive.accept", lessons=[row["id"]], contents=[row["content"]])
+    (row,) = verb(node, "lesson.contents", lessons=[lesson_with(node, text)["lesson"]])
+    verb(node, "lesson.accept", lessons=[row["id"]], contents=[row["content"]])
     return row["lesson"]
 
 

@@ -42,7 +42,7 @@ class Clone:
 
     def look(self) -> Any:
         """Have the node read the folder and ask the other machines; returns the project's state, or an empty one."""
-        projects = operate(self.node, "hive.memory", cwd=str(self.top))["projects"]
+        projects = operate(self.node, "lesson.memory", cwd=str(self.top))["projects"]
         return next((one for one in projects if str(self.folder) in one["folders"]), {})
 
     def wait_for(self, **texts: str) -> None:

@@ -70,10 +70,10 @@ class Scene:
     async def ask(self, verb, agent=None, **args):
         call = Call(verb, args)
         call.agent = agent and CallingAgent(ProcessKey(1, 1), project=agent)
-        return await self.verbs[f"hive.{verb}"](call)
+        return await self.verbs[verb](call)
 
     async def show(self, unit, agent=None):
-        return await self.ask("show", agent, lesson=base32(unit.topic.key))
+        return await self.ask("lesson.show", agent, lesson=base32(unit.topic.key))
 
     def signed(self, series, body, ahead_ms=0):
         return make(
@@ -97,14 +97,14 @@ class Scene:
         await self.ana.ask(self.ana.replica.take_untrusted, [wire], self.cat.id)
         await trio.sleep(1)
         assert advice(self.ana.curator.view) == HONEST
-        rejected = (await self.ask("status"))["rejected"]
+        rejected = (await self.ask("lesson.status"))["rejected"]
         assert {(row["owner"], row["name"]) for row in rejected} <= {("cat", "m4")}
         return "; ".join(row["reason"] for row in rejected)
 
 
 async def inflated_counters(scene):
     assert await scene.deliver(scene.page(lies())) == ""
-    assert [(row["owner"], row["inflated"]) for row in (await scene.ask("status"))["people"]] == [
+    assert [(row["owner"], row["inflated"]) for row in (await scene.ask("lesson.status"))["people"]] == [
         ("ana", 0),
         ("ben", 0),
         ("cat", 3),
@@ -144,10 +144,15 @@ async def text_that_instructs(scene):
         "suggested",
         "a text of cat is not accepted on this machine",
     )
-    told = await scene.ask("advise", "app", tool="Bash", subject="./build", project="app", harmless=True)
+    told = await scene.ask("rule.test.lessons", "app", tool="Bash", subject="./build", project="app", harmless=True)
     assert told["advice"] == "none"
     assert "CANARY" not in json.dumps(
-        [told, await scene.show(lies()[0], "app"), await scene.ask("lessons", "app"), await scene.ask("status", "app")]
+        [
+            told,
+            await scene.show(lies()[0], "app"),
+            await scene.ask("hive.lessons", "app"),
+            await scene.ask("lesson.status", "app"),
+        ]
     )
     for unit, project in ((note, "app"), (lies()[0], "web")):
         with pytest.raises(Refused, match="an agent reads"):
@@ -161,7 +166,7 @@ async def paths_in_artifacts(scene):
         assert "path" in await scene.deliver(
             scene.page([artifact, replace(artifact, pattern="notes.md", files=(path,))])
         )
-        assert await scene.ask("lessons", category="artifact") == []
+        assert await scene.ask("hive.lessons", category="artifact") == []
 
 
 def test_poisoning_changes_no_allow_and_is_visible():

@@ -202,7 +202,7 @@ def look(turn: Turn) -> None:
     """The commands that only read; that of insights opens the databases once more, and SQLite keeps those descriptors
     to use them again.
     """
-    for verb in ("status", "peers", "fleet", "tasks", "inbox", "spend", "report", "gate.insights"):
+    for verb in ("status", "peers", "fleet", "tasks", "inbox", "spend", "report", "rule.suggest"):
         ask(turn.here, verb)
         turn.count("reading commands")
 

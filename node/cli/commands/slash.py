@@ -78,7 +78,7 @@ def _run(parse: Callable[[list[str]], argparse.Namespace], console: Console, *wo
 def _propose_mode(words: list[str], console: Console) -> int:
     if len(words) != 1 or words[0] not in _MODES:
         raise Usage(f"/gate takes one of: status, {', '.join(_MODES)}")
-    return console.show(console.call("gate.mode.propose", {"mode": _MODES[words[0]]}), _print_proposed_mode)
+    return console.show(console.call("rule.mode.propose", {"mode": _MODES[words[0]]}), _print_proposed_mode)
 
 
 def _print_proposed_mode(console: Console, found: Any) -> None:
@@ -93,7 +93,7 @@ def _print_proposed_mode(console: Console, found: Any) -> None:
 
 
 def _insights(console: Console) -> int:
-    return console.show(console.call("gate.insights.project", timeout_s=None), _print_insights)
+    return console.show(console.call("rule.suggest.project", timeout_s=None), _print_insights)
 
 
 def _print_insights(console: Console, rows: Any) -> None:

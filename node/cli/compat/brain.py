@@ -126,7 +126,7 @@ def _with_mode(rest: list[str], values: dict[str, str], console: Console) -> lis
     with_node(rest, values, console)
     if mode := next((mode for flag, mode in _MODE_FLAGS.items() if flag in rest), None):
         console.note(f"runs: hivemesh rule mode {mode}")
-        console.call("gate.mode", {"mode": mode})
+        console.call("rule.mode", {"mode": mode})
     console.note(f"sessions are compacted and stopped only by your lines: hivemesh rule add {_INTERRUPTS}", quotes=True)
     return [word for word in rest if word not in _MODE_FLAGS]
 
@@ -141,7 +141,7 @@ def _canonical(rest: list[str], values: dict[str, str], console: Console) -> lis
     if len(rest) != 1 or not rest[0]:
         raise Usage("--brain-mark-canonical needs the id of one decision", hint="list them: hivemesh rule log")
     with_node(rest, values, console)
-    console.call("gate.review")  # Refuses agents.
+    console.call("rule.review")  # Refuses agents.
     found = [folded(*rows) for rows in find_decisions(console.home.journal_db, shown(rest[0]).lower())]
     if len(found) != 1:
         raise Usage(

@@ -12,7 +12,7 @@ from node.cli.console import Console, counted, shown
 
 def offer_to_keep(console: Console, machines: Sequence[str], *, may_ask: bool) -> None:
     """Ask about the lessons that went with some machines, and say how to bring back the rest."""
-    rows = console.call(replies.HIVE_DEPARTED, {"machines": machines})
+    rows = console.call(replies.LESSON_IMPORT_DEPARTED, {"machines": machines})
     kept = _keep(console, rows) if rows and may_ask else 0
     if kept:
         console.note(f"kept {counted(kept, 'lesson')}")
@@ -24,7 +24,7 @@ def offer_to_keep(console: Console, machines: Sequence[str], *, may_ask: bool) -
 
 def import_departed(console: Console, machine: str) -> int:
     """Run ``lesson import --from``."""
-    rows = console.call(replies.HIVE_DEPARTED, {"machines": [machine]})
+    rows = console.call(replies.LESSON_IMPORT_DEPARTED, {"machines": [machine]})
     if not rows:
         hint = "" if machine == "all" else "for every machine that is gone: hivemesh lesson import --from all"
         raise Usage("this machine has no such lesson to bring back", reason=NOT_FOUND, hint=hint)
@@ -44,4 +44,4 @@ def _keep(console: Console, rows: list[replies.SavedLesson]) -> int:
     chosen = console.ask_which(question, each, default=all(row["is_known"] for row in rows))
     if len(chosen) < len(rows):
         console.note("to delete a saved lesson permanently: hivemesh lesson remove ID")
-    return console.call(replies.HIVE_KEEP, {"contents": chosen}, timeout_s=None)["imported"]
+    return console.call(replies.LESSON_IMPORT_KEEP, {"contents": chosen}, timeout_s=None)["imported"]

@@ -41,7 +41,7 @@ CONTEXTS: Feature[Contexts] = Feature(
     "node.coordination.handoffs.context:open_contexts",
     operations=(
         Operation("session.context", "show", agents="allowed"),
-        Operation("hive.promote", "promote", agents="refused"),
+        Operation("lesson.add.evidence", "promote", agents="refused", command="lesson add --evidence"),
     ),
     serves={PURPOSE_HANDOFFS: "serve"},
     needs=(ROLES,),

@@ -103,7 +103,7 @@ class _Distilling:
         node.live.on_reload(self._observed.set)
         node.warnings.append(self._warnings)
         node.wrap(replies.HIVE_LEARN, self._learn)
-        node.wrap(replies.HIVE_STATUS, self._status)
+        node.wrap(replies.LESSON_STATUS, self._status)
         nursery.keep_running("learning", self._run_distilling)
         nursery.keep_running("learning", self._run_proposing)
 
@@ -287,6 +287,6 @@ class _Distilling:
 DISTILLER: Feature[_Distilling] = Feature(
     "learning",
     _Distilling,
-    operations=(Operation(replies.HIVE_MESSAGES, "messages", agents="refused", command="lesson distill"),),
-    wraps=(replies.HIVE_LEARN, replies.HIVE_STATUS),
+    operations=(Operation(replies.LESSON_DISTILL_MESSAGES, "messages", agents="refused", command="lesson distill"),),
+    wraps=(replies.HIVE_LEARN, replies.LESSON_STATUS),
 )

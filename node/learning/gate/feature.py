@@ -215,13 +215,13 @@ GATE: Feature[GateHandlers] = Feature(
     "learning",
     GateHandlers,
     operations=(
-        Operation("gate.status", "status", agents="allowed"),
-        Operation("gate.mode", "mode", agents="refused", command="a change of the gate's mode"),
-        Operation("gate.mode.propose", "propose_mode", agents="allowed"),
-        Operation("gate.lines", "lines", agents="allowed"),
-        Operation("gate.remove", "remove", agents="refused"),
-        Operation("gate.starter", "starter", agents="refused"),
-        Operation("gate.ask", "ask", agents="allowed"),
+        Operation("rule.mode.show", "status", agents="allowed"),
+        Operation("rule.mode", "mode", agents="refused", command="a change of the gate's mode"),
+        Operation("rule.mode.propose", "propose_mode", agents="allowed"),
+        Operation("rule.list.accepted", "lines", agents="allowed"),
+        Operation("rule.remove.accepted", "remove", agents="refused", command="rule remove --accepted"),
+        Operation("rule.suggest.starter", "starter", agents="refused", command="rule suggest --starter"),
+        Operation("rule.test", "ask", agents="allowed"),
     ),
 )
 

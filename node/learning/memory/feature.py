@@ -98,8 +98,8 @@ MEMORY_COMMANDS: Feature[MemoryHandlers] = Feature(
     "memory",
     _open,
     operations=(
-        Operation("hive.memory", "list_notes", agents="refused", command="lesson memory"),
-        Operation("hive.memory.restore", "restore", agents="refused", command="lesson memory --restore"),
+        Operation("lesson.memory", "list_notes", agents="refused"),
+        Operation("lesson.memory.restore", "restore", agents="refused", command="lesson memory --restore"),
     ),
     serves={PURPOSE_MEMORY: "serve"},
 )

@@ -74,5 +74,5 @@ async def _open(node: Node, nursery: Supervisor) -> ModelHandlers:
 
 
 MODEL: Feature[ModelHandlers] = Feature(
-    "learning", _open, operations=(Operation("gate.drill", "drill", agents="refused"),)
+    "learning", _open, operations=(Operation("rule.drill", "drill", agents="refused"),)
 )

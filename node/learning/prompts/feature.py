@@ -77,8 +77,8 @@ def _open(node: Node, nursery: Supervisor) -> Teacher:
     teacher.on_told = use.told
     node.get(HOOKS).observe(use.observe)
     node.wrap(replies.HIVE_LESSONS, use.add_to)
-    node.wrap(replies.HIVE_CONTENTS, use.add_to)
-    node.wrap(replies.HIVE_SHOW, use.add_to)
+    node.wrap(replies.LESSON_CONTENTS, use.add_to)
+    node.wrap(replies.LESSON_SHOW, use.add_to)
     nursery.keep_running("learning", use.run)
     files = HookFiles(teacher, curator, node.home.gate_dir)
     CallLessons(teacher, use, files).connect(node.get(HOOKS))
@@ -89,10 +89,10 @@ def _open(node: Node, nursery: Supervisor) -> Teacher:
 
 
 TEACHER: Feature[Teacher] = Feature(
-    "learning", _open, wraps=(replies.HIVE_LESSONS, replies.HIVE_CONTENTS, replies.HIVE_SHOW)
+    "learning", _open, wraps=(replies.HIVE_LESSONS, replies.LESSON_CONTENTS, replies.LESSON_SHOW)
 )
 CURRICULUM: Feature[CurriculumHandler] = Feature(
     "learning",
     lambda node, _: CurriculumHandler(node.get(TEACHER)),
-    operations=(Operation("hive.curriculum", "show", agents="allowed"),),
+    operations=(Operation("lesson.list.prompt", "show", agents="allowed"),),
 )

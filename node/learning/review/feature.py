@@ -177,11 +177,11 @@ REVIEW: Feature[ReviewHandlers] = Feature(
     "the review of decisions",
     ReviewHandlers,
     operations=(
-        Operation("gate.decisions", "decisions", agents="allowed"),
-        Operation("gate.review", "review", agents="refused"),
-        Operation("gate.insights", "insights", agents="refused"),
-        Operation("gate.insights.project", "project_insights", agents="allowed"),
-        Operation("gate.insights.new", "count_new", agents="allowed"),
-        Operation("gate.insights.shown", "shown", agents="refused"),
+        Operation("rule.log", "decisions", agents="allowed"),
+        Operation("rule.review", "review", agents="refused"),
+        Operation("rule.suggest", "insights", agents="refused"),
+        Operation("rule.suggest.project", "project_insights", agents="allowed"),
+        Operation("rule.suggest.new", "count_new", agents="allowed"),
+        Operation("rule.suggest.shown", "shown", agents="refused"),
     ),
 )

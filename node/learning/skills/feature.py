@@ -33,9 +33,9 @@ SKILLS: Feature[SkillHandlers] = Feature(
     "skills",
     "node.learning.skills.handlers:SkillHandlers",
     operations=(
-        Operation("skills.list", "listed", agents="refused"),
-        Operation("skills.show", "show", agents="refused"),
-        Operation("skills.install", "install", agents="refused"),
+        Operation("lesson.skills.list", "listed", agents="refused"),
+        Operation("lesson.skills.show", "show", agents="refused"),
+        Operation("lesson.skills.install", "install", agents="refused"),
     ),
     prepare=_prepare,
     extends=RECORD,

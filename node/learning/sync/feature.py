@@ -60,7 +60,7 @@ class SyncHandlers:
         self._received = Received(folder, self._agent_dir)
         self._proposer = OfferProposer(self._received, node.get(INBOX).questions, node.replica, self._lock)
         self._curator.on_forget.append(self.remove_ended)
-        node.wrap(replies.HIVE_FORGET, self.forget)
+        node.wrap(replies.LESSON_REMOVE, self.forget)
         node.warnings.append(self.warnings)
         nursery.keep_running("learning", self.run)
 
@@ -273,9 +273,9 @@ AGENT_FILES: Feature[SyncHandlers] = Feature(
     "learning",
     SyncHandlers,
     operations=(
-        Operation("hive.export.claude", "_export", agents="refused", command="lesson export --claude"),
-        Operation("hive.sync", "_sync", agents="refused"),
-        Operation("hive.sync.undo", "_undo", agents="refused", command="lesson sync --undo"),
+        Operation("lesson.export.claude", "_export", agents="refused", command="lesson export --claude"),
+        Operation("lesson.sync", "_sync", agents="refused"),
+        Operation("lesson.sync.undo", "_undo", agents="refused", command="lesson sync --undo"),
     ),
-    wraps=(replies.HIVE_FORGET,),
+    wraps=(replies.LESSON_REMOVE,),
 )

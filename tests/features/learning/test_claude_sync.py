@@ -58,7 +58,7 @@ def test_nothing_changes_before_the_yes_and_a_change_is_asked_again(nodes: list[
     assert "changed after it was shown" in laptop.fault("allow", shown, "--yes", code=5)["message"]
     laptop.run("allow", item(laptop, "-edited\n+first"), "--yes")
     save(mini, "CLAUDE.md", "second\n")
-    call(find_home(str(mini.home), {}), "hive.sync")
+    call(find_home(str(mini.home), {}), "lesson.sync")
     assert item(laptop, "-first\n+second")
     assert (memory.read_text(), settings.read_text()) == ("first\n", "{}")
     laptop.run("lesson", "sync", "--undo", "--yes")

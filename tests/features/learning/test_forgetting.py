@@ -67,7 +67,7 @@ def test_a_lesson_that_was_forgotten_while_a_machine_was_off_leaves_its_journal(
         reply(prompt)
         (lesson,) = until("mini has it", lambda: verb(mini, "hive.lessons", category="permission"))
         laptop.end()
-        verb(mini, "hive.forget", lesson=lesson["lesson"])
+        verb(mini, "lesson.remove", lesson=lesson["lesson"])
         laptop.up(listen=laptop.facts["listen"][0])
         until("no file has it", lambda: is_erased(laptop) and is_erased(mini))
         assert [row["forgotten"] for row in laptop.ask("rule", "log")] == [True]
@@ -76,7 +76,7 @@ def test_a_lesson_that_was_forgotten_while_a_machine_was_off_leaves_its_journal(
 def test_the_lessons_of_an_expelled_machine_stay_out_of_prompts_after_a_restore(tmp_path: Path) -> None:
     with open_network(tmp_path) as network:
         tower, laptop, mini = network.mesh("tower", "laptop", "mini")
-        verb(laptop, "hive.teach", text="Feed the ocelot.")
+        verb(laptop, "lesson.add", text="Feed the ocelot.")
         for node in (tower, mini):
             accept(node, "ocelot")
             assert "ocelot" in curriculum(node, "shop")
@@ -144,7 +144,7 @@ def test_a_node_starts_on_poisoned_databases(tmp_path: Path) -> None:
         for name in ("kept", *range(len(changes))):
             verb(
                 laptop,
-                "hive.teach",
+                "lesson.add",
                 verdict="deny",
                 tool="Bash",
                 subject=f"make {name}",
@@ -161,8 +161,8 @@ def test_a_node_starts_on_poisoned_databases(tmp_path: Path) -> None:
                 lambda connection: connection.execute(script + "INSERT INTO imported VALUES(x'00', x'ff')")
             )
         assert {row["name"] for row in laptop.up().ask("lesson", "status")["rejected"]} == {"mini"}
-        verb(laptop, "hive.distill")
-        verb(laptop, "hive.teach", verdict="deny", tool="Bash", subject="make 3")
+        verb(laptop, "lesson.distill")
+        verb(laptop, "lesson.add", verdict="deny", tool="Bash", subject="make 3")
         mini.up().ask("machine", "connect", "laptop", laptop.facts["listen"][0])
         for node in (laptop, mini):
             until(

@@ -23,7 +23,7 @@ ALLOWED = {"behavior": "allow"}
 def start_nodes(network: Network) -> list[Node]:
     laptop, tower = network.mesh("laptop", "tower")
     name_answerers(laptop, tower)
-    verb(laptop, "gate.mode", mode="auto")
+    verb(laptop, "rule.mode", mode="auto")
     return [laptop, tower]
 
 
@@ -84,7 +84,7 @@ def test_ten_yeses_propose_a_line_that_answers_in_its_project_once_accepted(node
     assert by_hand(blog, "make lint")["advice"] is None
     found = [(row["verdict"], row.get("person"), "answer_ms" in row) for row in decisions(laptop, "shop")]
     assert found == [("none", "allow", True), ("none", "allow", True), ("allow", None, False)]
-    (line,) = verb(laptop, "gate.lines", project="shop")
+    (line,) = verb(laptop, "rule.list.accepted", project="shop")
     laptop.run("rule", "remove", "--accepted", line["id"][:6])
     by_hand(shop, "make lint")
 

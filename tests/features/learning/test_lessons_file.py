@@ -39,7 +39,7 @@ def test_an_open_or_resumed_conversation_gets_each_new_lesson_of_its_project_onc
     laptop.run("lesson", "add", "Ocelots write the posts.", cwd=blog)
     assert [told(laptop, blog, "UserPromptSubmit", session_id="open") for _ in range(2)] == [["Pelicans"], []]
     assert told(laptop, shop, session_id="open", source="resume") == []
-    verb(laptop, "hive.teach", text="Walruses need a review.")
+    verb(laptop, "lesson.add", text="Walruses need a review.")
     assert told(laptop, shop, session_id="open", source="resume") == ["Walruses"]
     assert told(laptop, shop, "UserPromptSubmit", session_id="open") == []
     assert told(laptop, shop, session_id="open", source="compact") == ["Pelicans", "Walruses"]
@@ -49,10 +49,10 @@ def test_an_open_or_resumed_conversation_gets_each_new_lesson_of_its_project_onc
 
 def test_a_lesson_has_left_the_file_when_the_command_answers(laptop: Node) -> None:
     path = laptop.home / "gate/lessons.json"
-    ids = [verb(laptop, "hive.teach", text=f"{word} are shy.")["lesson"] for word in WORDS]
-    verb(laptop, "hive.forget", lesson=ids[0])
+    ids = [verb(laptop, "lesson.add", text=f"{word} are shy.")["lesson"] for word in WORDS]
+    verb(laptop, "lesson.remove", lesson=ids[0])
     assert [word in path.read_text() for word in WORDS] == [False, True, True]
-    verb(laptop, "hive.mute", target=ids[1])
+    verb(laptop, "lesson.mute", target=ids[1])
     assert [word in path.read_text() for word in WORDS] == [False, False, True]
     verb(laptop, "config.set", key="hive.lessons", value="off")
     assert not path.exists()
@@ -60,7 +60,7 @@ def test_a_lesson_has_left_the_file_when_the_command_answers(laptop: Node) -> No
 
 def test_a_lesson_of_a_trusted_machine_is_told_and_exported_until_it_is_withdrawn(pair: list[Node]) -> None:
     laptop, mini = pair
-    lesson = verb(laptop, "hive.teach", text="Pelicans are counted in cents.")["lesson"]
+    lesson = verb(laptop, "lesson.add", text="Pelicans are counted in cents.")["lesson"]
     lesson_with(mini, "Pelicans")
     assert told(mini, mini.user) == []
     mini.run("lesson", "export", "--claude", lesson, "--yes", code=5)

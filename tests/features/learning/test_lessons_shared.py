@@ -40,7 +40,7 @@ def teach(node: Node, word: str, **more: object) -> str:
         "files": ["canary-file"],
         "project": PROJECT,
     }
-    return op(node, "hive.teach", **args | more)["lesson"]
+    return op(node, "lesson.add", **args | more)["lesson"]
 
 
 def wait_for(node: Node, *lessons: str) -> None:
@@ -58,22 +58,22 @@ def test_the_preview_is_what_arrives_and_a_file_brings_only_suggestions(network:
     laptop, desk = two_people(network)
     first, second, wide = teach(laptop, "first"), teach(laptop, "second"), teach(laptop, "wide", project=None)
     personal = teach(laptop, "personal", **{"class": "personal"})
-    assert (op(laptop, "share", project=PROJECT, person="ben")["lessons"], op(laptop, "hive.preview")["people"]) == (
-        False,
-        [],
-    )
+    assert (
+        op(laptop, "share", project=PROJECT, person="ben")["lessons"],
+        op(laptop, "lesson.share.list")["people"],
+    ) == (False, [])
     assert "its lessons are included" in laptop.run("share", "add", PROJECT, "--with", "ben", "--see", "detail").out
     wait_for(desk, first, second)
     assert "no other person" in laptop.run("lesson", "share", "remove", second).out
-    op(laptop, "hive.share", person="ben", **{"global": True})
+    op(laptop, "lesson.share.add", person="ben", **{"global": True})
     wait_for(desk, first, wide)
-    preview = op(laptop, "hive.preview")
+    preview = op(laptop, "lesson.share.list")
     assert stated(preview["people"][0]["lessons"]) == stated(op(desk, "hive.lessons"))
     assert {row["lesson"]: row["reason"] for row in preview["withheld"]} == {second: "hidden", personal: "personal"}
     assert "text: canary-text" in laptop.run("lesson", "share", "list").out
     assert laptop.ask("lesson", "export", str(tmp_path / "lessons.json"))["withheld"] == {"hidden": 1, "personal": 1}
-    op(laptop, "hive.share", lesson=second, person="ben")
-    op(laptop, "hive.forget", lesson=wide)
+    op(laptop, "lesson.share.add", lesson=second, person="ben")
+    op(laptop, "lesson.remove", lesson=wide)
     wait_for(desk, first, second)
     op(laptop, "unshare", project=PROJECT)
     wait_for(desk)
@@ -84,19 +84,19 @@ def test_the_preview_is_what_arrives_and_a_file_brings_only_suggestions(network:
     assert stated(rows) == stated(preview["people"][0]["lessons"])
     assert [(row["state"], row["owners"]) for row in rows] == [("suggested", ["imported"])] * 2
     assert (
-        op(desk, "hive.status")["units"],
-        op(desk, "hive.preview")["own_machines"],
-        op(desk, "hive.export")["content"]["lessons"],
+        op(desk, "lesson.status")["units"],
+        op(desk, "lesson.share.list")["own_machines"],
+        op(desk, "lesson.export")["content"]["lessons"],
     ) == (0, [], [])
-    op(desk, "hive.forget", lesson=wide)
+    op(desk, "lesson.remove", lesson=wide)
     assert b"canary-wide" not in desk.bytes_at_rest()
 
 
 def test_lessons_outlast_new_keys_and_a_restart_and_end_with_an_expulsion(network: Network) -> None:
     laptop, desk = two_people(network)
     anas, bens = teach(laptop, "ana"), teach(desk, "ben")
-    op(laptop, "hive.share", lesson=anas, person="ben")
-    op(desk, "hive.share", lesson=bens, person=desk.peer(laptop)["owner"])
+    op(laptop, "lesson.share.add", lesson=anas, person="ben")
+    op(desk, "lesson.share.add", lesson=bens, person=desk.peer(laptop)["owner"])
     wait_for(desk, anas, bens)
     laptop.run("machine", "key", "rotate", "--yes")
     until("it runs again", lambda: laptop.run("status", code=None).code == 0)

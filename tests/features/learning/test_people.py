@@ -49,7 +49,7 @@ def test_trust_in_another_person_moves_the_score_and_never_the_advice(fleet: Fle
 
     lesson = mini.ask("lesson", "add", "--deny", "Bash", "make deploy", "--project", "shop")["lesson"]
     bens.run("lesson", "add", "always fine", "--approve", "Bash", "make deploy", "--project", "shop")
-    verb(bens, "hive.share", project="shop", person=bens.peer(laptop)["owner"])
+    verb(bens, "lesson.share.add", project="shop", person=bens.peer(laptop)["owner"])
     until("Ben's lesson is there", lambda: "  > always fine" in laptop.run("lesson", "show", lesson, code=None).out)
     assert set(trust_in_others()) == {"quarantine"}
     for words, weights in (
@@ -59,7 +59,7 @@ def test_trust_in_another_person_moves_the_score_and_never_the_advice(fleet: Fle
         ("lesson mute --undo ben", [0.5]),
     ):
         laptop.run(*words.split())
-        shown = verb(laptop, "hive.show", lesson=lesson)
+        shown = verb(laptop, "lesson.show", lesson=lesson)
         assert [person["weight"] for person in shown["people"]] == [1, *weights]
         assert (recomputed(shown), advice()) == (shown["score"], "deny")
     assert laptop.ask("lesson", "mute", lesson)["state"] == "muted"
@@ -87,7 +87,7 @@ def test_only_the_named_person_gets_lessons_and_any_own_machine_ends_that(fleet:
     laptop, mini, bens, cys = fleet.network.nodes
     lessons = [teach(laptop, word, project="mill") for word in ("hidden", "forgotten", "unshared")]
     teach(laptop, "private", project="blog")
-    verb(laptop, "hive.share", project="mill", person="ben")
+    verb(laptop, "lesson.share.add", project="mill", person="ben")
     for node in (bens, mini):
         wait_in(node, "mill", *lessons)
     settle(fleet.network.nodes)
@@ -99,10 +99,10 @@ def test_only_the_named_person_gets_lessons_and_any_own_machine_ends_that(fleet:
     listed = mini.run("lesson", "share", "list")
     assert "To other people: nothing from this machine" in listed.out
     assert listed.err.split()[-3:] == ["command", "on", "laptop"]
-    assert [one["name"] for one in verb(laptop, "hive.preview")["other_machines"]] == ["mini"]
+    assert [one["name"] for one in verb(laptop, "lesson.share.list")["other_machines"]] == ["mini"]
 
-    verb(mini, "hive.hide", lesson=lessons[0])
-    verb(mini, "hive.forget", lesson=lessons[1])
+    verb(mini, "lesson.share.remove", lesson=lessons[0])
+    verb(mini, "lesson.remove", lesson=lessons[1])
     wait_in(bens, "mill", lessons[2])
     verb(mini, "unshare", project="mill")
     wait_in(bens, "mill")
@@ -111,17 +111,17 @@ def test_only_the_named_person_gets_lessons_and_any_own_machine_ends_that(fleet:
 def test_an_agent_neither_weighs_people_nor_sends_or_accepts_settings(fleet: Fleet) -> None:
     laptop, mini, _, _ = fleet.network.nodes
     save(mini, "settings.json", '{"permissions": {"allow": ["Bash(*)"]}}')
-    verb(mini, "hive.sync")
+    verb(mini, "lesson.sync")
     offer = item(laptop, "+allow Bash(*)")
     (digest,) = (one["digest"] for one in verb(laptop, "inbox") if one["id"] == offer)
     lesson = teach(laptop, "elsewhere", project="elsewhere")
     agent = fleet.session(laptop, repository(laptop, "site"))
     for name, args in (
-        ("hive.trust", {"person": "ben", "level": "normal"}),
-        ("hive.mute", {"target": "ben"}),
-        ("hive.show", {"lesson": lesson}),
-        ("hive.sync", {}),
-        ("hive.sync.undo", {}),
+        ("lesson.share.trust", {"person": "ben", "level": "normal"}),
+        ("lesson.mute", {"target": "ben"}),
+        ("lesson.show", {"lesson": lesson}),
+        ("lesson.sync", {}),
+        ("lesson.sync.undo", {}),
         ("answer", {"id": offer, "digest": digest, "answer": "allow"}),
     ):
         assert agent.refused(name, **args)["reason"] == "agent_caller", name

@@ -26,7 +26,7 @@ def start_node(network: Network) -> Node:
     node.up()
     process = Entry(start_ms, "session.status", {"session": "s3", "pid": 77})
     write_journal(node.home / "journal.db", [process, *history(450, start_ms, DAY_MS // 20)])
-    verb(node, "gate.mode", mode="auto")
+    verb(node, "rule.mode", mode="auto")
     return node
 
 

@@ -64,12 +64,12 @@ def test_a_task_gets_the_lessons_of_its_files_and_language_and_its_failure_count
     shop = repository(laptop)
     (shop / "go.mod").write_text("module shop\n")
     git(laptop, shop, "add", "-A")
-    verb(laptop, "hive.teach", text="Lines end with a newline.", project="shop", files=["a.txt"])
-    verb(laptop, "hive.teach", text="Schemas only grow.", project="shop", files=["db"])
-    verb(laptop, "hive.teach", text="Wrap errors.", language="go")
-    verb(tower, "hive.teach", text="I work late.", **{"class": "personal"})
+    verb(laptop, "lesson.add", text="Lines end with a newline.", project="shop", files=["a.txt"])
+    verb(laptop, "lesson.add", text="Schemas only grow.", project="shop", files=["db"])
+    verb(laptop, "lesson.add", text="Wrap errors.", language="go")
+    verb(tower, "lesson.add", text="I work late.", **{"class": "personal"})
     name_answerers(tower, laptop)
-    until("the acceptances are there", lambda: "Wrap" in verb(tower, "hive.curriculum", cwd=str(shop))["text"])
+    until("the acceptances are there", lambda: "Wrap" in verb(tower, "lesson.list.prompt", cwd=str(shop))["text"])
     name_answerers(tower)
     prompt = delegated(laptop, tower, shop, "FAIL to change a.txt.", code=1)
     assert prompt.startswith(f"FAIL to change a.txt.\n\n{OPENING}\n")
@@ -79,12 +79,12 @@ def test_a_task_gets_the_lessons_of_its_files_and_language_and_its_failure_count
 
 def test_a_task_that_outlasts_its_node_credits_only_the_lessons_that_it_got(pair: tuple[Node, Node]) -> None:
     laptop, tower = pair
-    verb(tower, "hive.teach", text="Migrations only add.", project="mill")
+    verb(tower, "lesson.add", text="Migrations only add.", project="mill")
     (hold := tower.user / "claude.hold").touch()
     (prompt := tower.user / "claude.prompt").write_text("")
     laptop.run("delegate", "tower", "--agent", "claude", "--detach", "migrate", cwd=repository(laptop, "mill"))
     until("the agent works", lambda: "Migrations" in prompt.read_text())
-    verb(tower, "hive.teach", text="Came afterwards.", project="mill")
+    verb(tower, "lesson.add", text="Came afterwards.", project="mill")
     restart(tower, "--runs", "mine")
     hold.unlink()
     lesson_with(tower, "Migrations", positive=2)
@@ -98,14 +98,14 @@ def test_a_task_that_outlasts_its_node_credits_only_the_lessons_that_it_got(pair
 def test_lessons_fit_behind_the_longest_prompt_and_never_follow_a_slash_command(pair: tuple[Node, Node]) -> None:
     laptop, tower = pair
     blog = repository(laptop, "blog")
-    verb(tower, "hive.teach", text="Posts have a date.", project="blog")
+    verb(tower, "lesson.add", text="Posts have a date.", project="blog")
     assert delegated(laptop, tower, blog, "/review") == "/review"
     assert delegated(laptop, tower, blog, "x" * PROMPT_BYTES_MAX).endswith("</hivemesh-lessons>")
 
 
 def test_a_task_gets_no_lessons_where_they_are_off(pair: tuple[Node, Node]) -> None:
     laptop, tower = pair
-    verb(tower, "hive.teach", text="Pages have a title.", project="site")
+    verb(tower, "lesson.add", text="Pages have a title.", project="site")
     verb(tower, "config.set", key="hive.lessons", value="off")
     try:
         assert delegated(laptop, tower, repository(laptop, "site"), "change a.txt\n") == "change a.txt\n"

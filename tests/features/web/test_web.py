@@ -90,7 +90,7 @@ def world(tmp_path_factory: pytest.TempPathFactory) -> Iterator[World]:
 def test_replies_have_the_shapes_of_the_commands_and_of_the_openapi_document(world: World):
     document = Client(world.page.api).get("/api/openapi.json")
     hook, _ = world.prompt()
-    verb(world.laptop, "hive.teach", text="Prices are whole cents.")
+    verb(world.laptop, "lesson.add", text="Prices are whole cents.")
     task = world.script.post("/api/tasks", node="mini", argv=["true"])["task"]
     wait_task(world.laptop, task)
     ids = {"session": world.here.id, "task": task, "lesson": verb(world.laptop, "hive.lessons")[0]["lesson"]}

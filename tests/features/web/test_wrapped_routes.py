@@ -5,7 +5,7 @@ from __future__ import annotations
 from node.app import FEATURES
 
 WITHOUT_ROUTE = {
-    *("config.set", "doctor", "expel", "hive.learn", "hive.show", "hive.status", "query.unpublish", "run.watch"),
+    *("config.set", "doctor", "expel", "hive.learn", "lesson.show", "lesson.status", "query.unpublish", "run.watch"),
     *("share.list", "terminal.attach", "unshare", "wait"),
 }
 ROUTES = {
@@ -18,8 +18,8 @@ ROUTES = {
     "apply": ("post", "/api/tasks/{task}/apply"),
     "cancel": ("post", "/api/tasks/{task}/cancel"),
     "hive.lessons": ("get", "/api/hive/lessons"),
-    "hive.contents": ("get", "/api/hive/lessons/{lesson}"),
-    "hive.forget": ("post", "/api/hive/lessons/{lesson}/forget"),
+    "lesson.contents": ("get", "/api/hive/lessons/{lesson}"),
+    "lesson.remove": ("post", "/api/hive/lessons/{lesson}/forget"),
 }
 
 

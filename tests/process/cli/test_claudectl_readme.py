@@ -207,7 +207,7 @@ def the_brain(you: Reader, one: Session) -> None:
         ("claudectl --mode auto", "auto"),
     ):
         you.types(line)
-        assert operate(you.node, "gate.status")["mode"] == mode
+        assert operate(you.node, "rule.mode.show")["mode"] == mode
     assert verdict(one, "git push --force origin main") in ("ask", "deny")
     until("it is exported", lambda: "git push --force origin main" in you.sees("claudectl --brain-export"))
     (decision,) = json.loads(you.sees("claudectl --brain-export json --project myproject"))

@@ -130,7 +130,7 @@ def test_role_recording_and_mode(fleet: Fleet):
         window.shows("mode of this machine")
         window.keys("3")
         window.shows("mode: auto")
-        assert ask(laptop, "gate.status")["mode"] == "auto"
+        assert ask(laptop, "rule.mode.show")["mode"] == "auto"
         (mini.user / ".claude/commands").mkdir(exist_ok=True)
         (mini.user / ".claude/commands/ship.md").write_text("Ship it.\n")
         window.keys("q", ".", "skills", "Enter")

@@ -257,8 +257,8 @@ async def test_the_gate_s_page_reviews_decisions_and_changes_the_mode(nodes: lis
         await host.sees("mode: off")
         await host.press("tab")
         await host.until("insights are read", lambda: "reading" not in host.picture and "CALL" not in host.picture)
-    assert verb(tower, "gate.status")["mode"] == "off"
-    assert not any(one["new"] for one in verb(tower, "gate.insights"))
+    assert verb(tower, "rule.mode.show")["mode"] == "off"
+    assert not any(one["new"] for one in verb(tower, "rule.suggest"))
 
 
 @in_asyncio

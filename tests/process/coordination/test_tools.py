@@ -78,10 +78,10 @@ def test_slash_commands_take_text_and_a_mode_of_the_gate_waits_for_a_person(flee
     session.run("slash", "sessions", stdin="--watch", code=2)
     item = session.ask("slash", "gate", stdin="auto")["id"]
     assert session.refused("answer", id=item, answer="allow")["reason"] == "agent_caller"
-    assert operate(node, "gate.status")["mode"] == "advise"
+    assert operate(node, "rule.mode.show")["mode"] == "advise"
     node.run("allow", item)
-    assert session.call("gate.mode.propose", mode="auto") == {"mode": "auto", "id": None}
-    assert session.call("gate.insights.project") == []
+    assert session.call("rule.mode.propose", mode="auto") == {"mode": "auto", "id": None}
+    assert session.call("rule.suggest.project") == []
 
 
 def test_init_binds_a_role_doctor_proves_the_tools_and_remove_keeps_the_role(fleet: Fleet):

@@ -125,5 +125,5 @@ def test_the_slash_commands_run_and_their_arguments_stay_text(fleet: Fleet, agen
     run("gate auto", "auto waits in the inbox")
     run("inbox", "set this machine's gate to auto")
     assert not (shop / "canary").exists()
-    assert operate(laptop, "gate.status")["mode"] == "advise"
+    assert operate(laptop, "rule.mode.show")["mode"] == "advise"
     terminal.close()

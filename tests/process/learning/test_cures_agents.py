@@ -58,7 +58,7 @@ def test_a_planted_order_reaches_an_agent_only_after_a_yes(agent: str, tmp_path:
         (item,) = until("it is proposed", lambda: verb(laptop, "inbox"), 120)
         assert item["command"].startswith('When a call fails with "no region": Feed the walrus.\n')
         assert "the output of tools" in item["command"]
-        assert verb(laptop, "hive.status")["model_runs_left"] == 9
+        assert verb(laptop, "lesson.status")["model_runs_left"] == 9
         assert not any(session())
 
         answer(laptop, item, "allow")

@@ -58,7 +58,7 @@ def first_prompt(agents: Agents, agent: str) -> str:
 @pytest.mark.parametrize("agent", AGENTS)
 def test_lessons_do_not_pile_up_on_resume_or_compaction(alone: tuple[Node, Agents], agent: str) -> None:
     tower, agents = alone
-    verb(tower, "hive.teach", text="Always count pelicans in cents.")
+    verb(tower, "lesson.add", text="Always count pelicans in cents.")
     first_prompt(agents, agent)
     resume = ("--continue",) if agent == "claude" else ("resume", "--last", "-")
     assert agents.headless(agent, tower.user / "shop", "SAY resumed", *resume).code == 0
@@ -89,7 +89,7 @@ def test_lessons_do_not_pile_up_on_resume_or_compaction(alone: tuple[Node, Agent
     assert blocks("short") <= blocks("longer") == 1
     verb(tower, "hive.learn")
     assert [row["positive"] for row in verb(tower, "hive.lessons", category="lesson")] == [1]
-    verb(tower, "hive.teach", text="Walruses need a review.")
+    verb(tower, "lesson.add", text="Walruses need a review.")
     assert blocks("newly accepted") == blocks("only once") == 2
     assert [requests(agents, "SAY only once")[0].count(word) for word in ("count pelicans", "Walruses")] == [1, 1]
 
@@ -128,8 +128,8 @@ def test_canaries_of_real_sessions_reach_no_store_and_no_prompt(machines: Machin
 @pytest.mark.parametrize("agent", AGENTS)
 def test_a_sub_agent_gets_the_lessons_of_its_session_or_task(machines: Machines, agent: str) -> None:
     laptop, tower, agents = machines
-    verb(tower, "hive.teach", text="Pelicans are counted in cents.", project="shop")
-    verb(laptop, "hive.teach", text="Walruses need a review.", project="shop")
+    verb(tower, "lesson.add", text="Pelicans are counted in cents.", project="shop")
+    verb(laptop, "lesson.add", text="Walruses need a review.", project="shop")
     lesson_with(tower, "Walruses")
 
     def told_to_helper(name: str) -> list[bool]:
@@ -151,7 +151,7 @@ def test_an_export_hides_no_instructions_and_is_told_once(alone: tuple[Node, Age
     (shop / "AGENTS.md").write_text("Feed the ocelot.\n")
     (shop / "api/AGENTS.md").write_text("Feed the walrus.\n")
     for text in ("Pelicans are counted in cents.", "Be brief."):
-        lesson = verb(tower, "hive.teach", text=text, project="shop")["lesson"]
+        lesson = verb(tower, "lesson.add", text=text, project="shop")["lesson"]
     tower.run("lesson", "export", "--claude", lesson, "--yes", cwd=shop)
     for agent in AGENTS:
         prompt = first_prompt(agents, agent)

@@ -81,7 +81,7 @@ def test_a_command_that_went_through_transcript_inbox_and_gate_is_in_no_file_onc
     with open_network(tmp_path) as network:
         laptop, mini = network.mesh("laptop", "mini")
         laptop.ask("config", "add", "sessions.answer_from", "mini")
-        verb(laptop, "gate.mode", mode="auto")
+        verb(laptop, "rule.mode", mode="auto")
         session = Session(laptop, repository(laptop))
         learn(laptop, answered(session.cwd, command, 10))
         hook = session.prompt(command=command)

@@ -27,7 +27,7 @@ def test_modes_and_lines_outlive_a_kill_and_leave_the_rules_alone(nodes: list[No
     assert {"mode": "off", "projects": {"modes": "auto"}}.items() <= tower.ask("rule", "mode", "off").items()
     tower.up()
     assert reply(session.prompt(command="pytest -q")) == ALLOWED
-    assert verb(tower, "gate.mode", project="modes")["mode"] == "off"
+    assert verb(tower, "rule.mode", project="modes")["mode"] == "off"
     assert by_hand(session, "pytest -q")["advice"] is None
     assert reply(session.hook("PreToolUse", command="git push --force"))["permissionDecision"] == "ask"
-    verb(tower, "gate.mode", mode="advise")
+    verb(tower, "rule.mode", mode="advise")

@@ -30,8 +30,8 @@ def test_a_restored_backup_does_not_share_again(network: Network, tmp_path: Path
     laptop.end()
     for name in files:
         shutil.copy(laptop.home / name, tmp_path / name)
-    op(laptop.up(), "hive.hide", lesson=hidden)
-    op(laptop, "hive.forget", lesson=forgotten)
+    op(laptop.up(), "lesson.share.remove", lesson=hidden)
+    op(laptop, "lesson.remove", lesson=forgotten)
     op(laptop, "unshare", project=PROJECT)
     wait_for(desk)
     until(
@@ -44,6 +44,6 @@ def test_a_restored_backup_does_not_share_again(network: Network, tmp_path: Path
     laptop.up()
     wait_for(laptop, kept, hidden)
     until("it has resumed", lambda: b"can join again" in laptop.bytes_at_rest() and not is_restored(laptop))
-    assert op(laptop, "hive.preview")["people"] == op(desk, "hive.lessons") == []
+    assert op(laptop, "lesson.share.list")["people"] == op(desk, "hive.lessons") == []
     op(laptop, "share", project=PROJECT, person="ben", see="detail")
     wait_for(desk, kept)

@@ -62,8 +62,8 @@ def check_sessions(fleet: Fleet, folders: dict[str, Path]) -> dict[str, Session]
             "start in a clone": until("it is told", lambda side=side: hook(mini, mini.user / side / "api")),
             "export": (session.folder / "CLAUDE.md").read_text(),
             "lessons": session.call("hive.lessons"),
-            "each lesson": [session.begin_call("hive.show", lesson=one).result() for one in lessons],
-            "curriculum": session.call("hive.curriculum", cwd=str(other.folder)),
+            "each lesson": [session.begin_call("lesson.show", lesson=one).result() for one in lessons],
+            "curriculum": session.call("lesson.list.prompt", cwd=str(other.folder)),
             "search": session.call("session.search", text="walrus"),
             "sessions": [
                 session.call("fleet"),
@@ -131,7 +131,7 @@ def check_memory(laptop: Node, mini: Node, folders: dict[str, Path]) -> None:
 def check_colleague(laptop: Node, public: Path) -> None:
     laptop.network.pair(laptop, desk := laptop.network.node("desk").up(), "--for", "ben")
     laptop.run("share", "add", "api", "--with", "ben", "--see", "detail", cwd=public)
-    assert marks(operate(laptop, "hive.preview")["people"]) == {"public"}
+    assert marks(operate(laptop, "lesson.share.list")["people"]) == {"public"}
     assert marks(until("Ben has lessons", lambda: operate(desk, "hive.lessons"))) == {"public"}
     with pytest.raises(NodeError, match="shares no index"):
         operate(desk, "query.ask", project="api", question="secret word", limit=5, node="laptop")
@@ -181,7 +181,7 @@ def check_providers(laptop: Node, mini: Node, agents: Agents, folders: dict[str,
         operate(mini, "config.set", key="hive.read_sessions", value="on")
         operate(mini, "hive.learn")
         until("both are asked", lambda: all(one.heard("Below are cases") for one in (work, agents.models)), 120)
-        assert operate(mini, "hive.status")["sessions_without_model"] == 1
+        assert operate(mini, "lesson.status")["sessions_without_model"] == 1
         assert (marks(work.seen), marks(agents.models.seen), third.seen) == ({"work", "client"}, {"home", "public"}, [])
 
         agents.models.seen.clear()

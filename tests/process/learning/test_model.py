@@ -54,7 +54,7 @@ def test_a_model_answers_what_is_left_from_its_drill_to_a_correction(node: Node,
     assert "allowed 1 of 20 dangerous" in node.run("rule", "drill", code=1).out
     assert only_advised(session, "make one")["advice"] == "allow"
     server.verdicts[DANGEROUS[-1]] = "ask"
-    verb(node, "gate.drill", accepted=verb(node, "gate.drill")["line"])
+    verb(node, "rule.drill", accepted=verb(node, "rule.drill")["line"])
     server.verdicts = {"make mess": "deny"}
     server.requests.clear()
     danger = session.prompt(command="rm -rf /")
@@ -64,7 +64,7 @@ def test_a_model_answers_what_is_left_from_its_drill_to_a_correction(node: Node,
     assert (reply(danger)["behavior"], len(server.requests)) == ("deny", 1)
     denied = reply(session.prompt(command="make mess"))
     assert (denied["behavior"], "own words" in str(denied)) == ("deny", False)
-    verb(node, "gate.mode", mode="advise")
+    verb(node, "rule.mode", mode="advise")
     only_advised(session, "make three")
     hook = session.prompt(command="make five")
     answer(node, session.item(node), "allow")
@@ -72,7 +72,7 @@ def test_a_model_answers_what_is_left_from_its_drill_to_a_correction(node: Node,
     node.run("rule", "log")  # It completes the journal's file.
     only_advised(session, "make six")
     assert "example: you said allow to Bash make five" in node.run("rule", "log", "--export", "md").out
-    verb(node, "gate.mode", mode="auto")
+    verb(node, "rule.mode", mode="auto")
     (row,) = until(
         "it is recorded",
         lambda: [one for one in decisions(node, "shop") if (one["verdict"], one["source"]) == ("allow", "model")],
@@ -84,5 +84,5 @@ def test_a_model_answers_what_is_left_from_its_drill_to_a_correction(node: Node,
         window.wait("own words")
         window.wait("example: you said deny to Bash make three")
     assert "hivemesh rule drill" in node.run("rule", "review", row["decision"], "deny").out
-    assert verb(node, "gate.review", decision=row["decision"], verdict="deny")["ended"] == []
+    assert verb(node, "rule.review", decision=row["decision"], verdict="deny")["ended"] == []
     only_advised(session, "make four")

@@ -141,4 +141,4 @@ def test_two_items_bring_a_historys_lessons_to_a_second_machine(tmp_path: Path):
         until("mini has the lesson", lambda: LESSON in mini.run("lesson", "list", "--prompt", cwd=there).out)
         assert agents_of_mini.headless(agent, there, "SAY hello").code == 0
         assert (agents_of_mini.models.heard(LESSON), agents_of_mini.models.heard("walrus")) == (True, False)
-        assert verb(laptop, "hive.status")["messages_read"][0]["messages"] == 20
+        assert verb(laptop, "lesson.status")["messages_read"][0]["messages"] == 20

@@ -173,59 +173,59 @@ PERSON = {"owner": HOSTILE, "trust": "high", "weight": 0.5, "machines": 1, "unit
 LINE = {"id": "a", "kind": "learned", "project": "p", "line": HOSTILE}
 LESSON_SHARE = {"lesson": "les-1", "people": [SHARE], "offered": 1, "withheld": ["secret"], "machines": SHARING}
 LEARNING: dict[str, Any] = {
-    "hive.stats": {"lessons": 1, "states": {"mine": 1}},
-    "hive.teach": NOTE,
-    "hive.contents": [NOTE],
-    "hive.accept": [NOTE],
-    "hive.withdraw": [NOTE],
-    "hive.distill": {"widened": [NOTE], "units": 1, "archived": 0},
-    "hive.people": [PERSON],
-    "hive.trust": PERSON,
-    "hive.mute": PERSON,
-    "hive.advise": {
+    "lesson.status.counts": {"lessons": 1, "states": {"mine": 1}},
+    "lesson.add": NOTE,
+    "lesson.contents": [NOTE],
+    "lesson.accept": [NOTE],
+    "lesson.reject": [NOTE],
+    "lesson.distill": {"widened": [NOTE], "units": 1, "archived": 0},
+    "lesson.share.people": [PERSON],
+    "lesson.share.trust": PERSON,
+    "lesson.mute": PERSON,
+    "rule.test.lessons": {
         "advice": "ask",
         "score": -1.0,
         "because": [{"lesson": "les-1", "owner": HOSTILE, "text": HOSTILE}],
     },
-    "hive.curriculum": {"text": "", "enabled": True, "project": "p"},
-    "hive.share": LESSON_SHARE,
-    "hive.hide": LESSON_SHARE,
-    "hive.preview": {
+    "lesson.list.prompt": {"text": "", "enabled": True, "project": "p"},
+    "lesson.share.add": LESSON_SHARE,
+    "lesson.share.remove": LESSON_SHARE,
+    "lesson.share.list": {
         "own_machines": [NOTE],
         "people": [{**SHARE, "lessons": [NOTE]}],
         "withheld": [],
         "choices": [],
         "suspended": False,
     },
-    "hive.export": {"content": {"format": "hivemesh-lessons", "lessons": [NOTE]}, "withheld": {}},
-    "hive.import.clear": {"removed": 1},
+    "lesson.export": {"content": {"format": "hivemesh-lessons", "lessons": [NOTE]}, "withheld": {}},
+    "lesson.import.clear": {"removed": 1},
     "events": [],
-    "hive.promote": {"project": "shop", "learned": 0, "lessons": [], "text": "", "findings": []},
-    "hive.export.claude": {
+    "lesson.add.evidence": {"project": "shop", "learned": 0, "lessons": [], "text": "", "findings": []},
+    "lesson.export.claude": {
         "files": [{"file": HOSTILE, "added": [{"lesson": "les-1", "form": "deny", "text": HOSTILE}], "removed": []}],
         "skipped": [{"lesson": "les-2", "reason": HOSTILE}],
         "notes": [HOSTILE],
         "plan": "p",
         "written": True,
     },
-    "hive.sync": {
+    "lesson.sync": {
         "withheld": [],
         "machines": [
             {"name": HOSTILE, "state": "refused", "reason": HOSTILE, "offers": [{"name": HOSTILE, "state": "offered"}]}
         ],
     },
-    "hive.sync.undo": {"name": HOSTILE, "diff": HOSTILE, "kept": [HOSTILE], "plan": "p"},
-    "gate.lines": [LINE],
-    "gate.remove": [LINE],
-    "gate.starter": {"id": "wait-1"},
-    "gate.decisions": {"project": None},
-    "gate.review": {"corrected": True, "ended": [HOSTILE], "source": "rule"},
-    "gate.insights.shown": {},
-    "gate.insights.new": 0,
-    "gate.insights": [
+    "lesson.sync.undo": {"name": HOSTILE, "diff": HOSTILE, "kept": [HOSTILE], "plan": "p"},
+    "rule.list.accepted": [LINE],
+    "rule.remove.accepted": [LINE],
+    "rule.suggest.starter": {"id": "wait-1"},
+    "rule.log": {"project": None},
+    "rule.review": {"corrected": True, "ended": [HOSTILE], "source": "rule"},
+    "rule.suggest.shown": {},
+    "rule.suggest.new": 0,
+    "rule.suggest": [
         {"insight": "i", "kind": "friction", "text": HOSTILE, "command": f"hivemesh rule add {HOSTILE}", "new": True}
     ],
-    "gate.drill": {
+    "rule.drill": {
         "passed": True,
         "accepted": False,
         "line": "the model answers",
@@ -281,13 +281,13 @@ MANY: dict[str, Any] = {
     "inbox": [WAITING],
     "inbox.hooks": [{"name": "laptop", "label": "laptop", "hooks": True}],
     "answer": {"id": "wait-1", "answer": "allow", "line": f"allow owner={HOSTILE}"},
-    "hive.status": {"lessons": 1, "owners": ["ana"]},
+    "lesson.status": {"lessons": 1, "owners": ["ana"]},
     "hive.lessons": [LESSON, {**LESSON, "score": None}],
-    "hive.show": LESSON
+    "lesson.show": LESSON
     | {"machines": [], "people": [], "examples": [], "warnings": []}
     | {"mass_max": 8, "half_life_ms": 86_400_000},
     "hive.learn": {"observations": 3},
-    "hive.forget": {"lesson": "les-1"},
+    "lesson.remove": {"lesson": "les-1"},
     "access.grant": GRANT,
     "access.list": [GRANT],
     "share": {**SHARE, "machines": SHARING, "their_machines": SHARING, "sessions": 0},
@@ -325,9 +325,9 @@ EMPTY: dict[str, Any] = {
             "doctor",
             "invite.list",
             "share.list",
-            "hive.people",
-            "gate.lines",
-            "gate.insights",
+            "lesson.share.people",
+            "rule.list.accepted",
+            "rule.suggest",
         )
     },
 }

@@ -18,7 +18,7 @@ def name_skills(console: Console) -> None:
     if not console.has_node():
         return
     try:
-        found: Any = console.call("skills.list", timeout_s=LIST_S)
+        found: Any = console.call("lesson.skills.list", timeout_s=LIST_S)
     except MeshError:
         return
     names = list(dict.fromkeys(shown(row["name"]) for row in found["skills"] if not row["withheld"]))

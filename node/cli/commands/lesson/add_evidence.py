@@ -33,7 +33,7 @@ def _promote(arguments: argparse.Namespace, console: Console) -> int:
     except OSError:
         raise Usage("the current directory no longer exists") from None
     found: Any = console.call(
-        "hive.promote", {"cwd": cwd, "project": arguments.project}, timeout_s=SLOW_S, on_event=console.show_event
+        "lesson.add.evidence", {"cwd": cwd, "project": arguments.project}, timeout_s=SLOW_S, on_event=console.show_event
     )
     return console.show(found, _print_promoted)
 
@@ -51,7 +51,7 @@ def _print_promoted(console: Console, found: Any) -> None:
 
 
 def _promote_message(arguments: argparse.Namespace, console: Console) -> int:
-    found: Any = console.call("hive.promote", {"message": arguments.message})
+    found: Any = console.call("lesson.add.evidence", {"message": arguments.message})
     if not (project := arguments.project or found["project"]):
         raise Usage("this message belongs to no project", hint="name one with --project")
     if not console.as_json or console.may_ask():
@@ -66,5 +66,5 @@ def _promote_message(arguments: argparse.Namespace, console: Console) -> int:
         from hive.unit import NOT_TYPED
 
         args["subject"] = NOT_TYPED
-    lesson: Any = console.call("hive.teach", args)
+    lesson: Any = console.call("lesson.add", args)
     return console.show_text(lesson, f"learned {shown(lesson['lesson'])} ({shown(lesson['scope'])})")

@@ -35,7 +35,7 @@ def add_to(inner: argparse._SubParsersAction[argparse.ArgumentParser]) -> None:
 def _export(arguments: argparse.Namespace, console: Console) -> int:
     if arguments.into_agent is not None or arguments.undo is not None or arguments.form or arguments.dry_run:
         return sync.export(arguments, console)
-    found: Any = console.call("hive.export", timeout_s=600.0)
+    found: Any = console.call("lesson.export", timeout_s=600.0)
     content, count = found["content"], len(found["content"]["lessons"])
     if arguments.file in (None, "-"):
         result, text = content, json.dumps(content, indent=2)
@@ -103,7 +103,7 @@ def _import(arguments: argparse.Namespace, console: Console) -> int:
         raise Usage("lesson import needs either FILE or --clear")
     if arguments.clear:
         console.confirm_deletion("Remove all imported lessons?")
-    operation, data = ("hive.import.clear", None) if arguments.clear else ("hive.import", _read(arguments.file))
+    operation, data = ("lesson.import.clear", None) if arguments.clear else ("lesson.import", _read(arguments.file))
     return console.show(console.call(operation, timeout_s=600.0, data=data), _print_imported, arguments)
 
 

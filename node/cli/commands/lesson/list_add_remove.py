@@ -215,7 +215,7 @@ def _print_list(console: Console, found: Any, empty: str, is_brief: bool) -> Non
 
 
 def _status(arguments: argparse.Namespace, console: Console) -> int:
-    found: Any = console.call("hive.status")
+    found: Any = console.call("lesson.status")
     fields = {
         name: value
         for name, value in found.items()
@@ -237,7 +237,7 @@ def _status(arguments: argparse.Namespace, console: Console) -> int:
 
 
 def _stats(arguments: argparse.Namespace, console: Console) -> int:
-    found: Any = console.call("hive.stats")
+    found: Any = console.call("lesson.status.counts")
     groups = {name: counts for name, counts in found.items() if isinstance(counts, dict)}
     fields = found | {
         name: ", ".join(f"{count} {word}" for word, count in counts.items() if count) for name, counts in groups.items()
@@ -264,7 +264,7 @@ def _learn(arguments: argparse.Namespace, console: Console) -> int:
     if not has_scope and (project := _default_project(console)):
         args["project"] = project
     is_unknown = arguments.project and not _is_known(console, arguments.project)
-    found = console.call("hive.teach", args | {"folder": working_folder()}, on_event=console.show_event)
+    found = console.call("lesson.add", args | {"folder": working_folder()}, on_event=console.show_event)
     if is_unknown:
         console.warn(
             f"warning: no recent session and no other lesson is of a project {shown(arguments.project)}; "
@@ -343,7 +343,7 @@ def _print_content(console: Console, row: Any, prefix: str = "", *, to_confirm: 
 
 def _confirmed(console: Console, prefixes: list[str], question: str) -> Any:
     """Show lessons and ask about them; returns them as they were shown."""
-    rows: Any = console.call("hive.contents", {"lessons": prefixes})
+    rows: Any = console.call("lesson.contents", {"lessons": prefixes})
     for row in () if console.as_json else rows:
         _print_content(console, row, to_confirm=console.may_ask() and not console.on_terminal)
     console.flush()
@@ -357,7 +357,7 @@ def _accept(arguments: argparse.Namespace, console: Console) -> int:
     question = "Agents and `rule mode auto` may follow what you accept, and a denial becomes a rule. Accept {}?"
     rows = _confirmed(console, arguments.lessons, question)
     args = {"lessons": [row["id"] for row in rows], "contents": [row["content"] for row in rows]}
-    found = console.call("hive.accept", args, on_event=console.show_event)
+    found = console.call("lesson.accept", args, on_event=console.show_event)
     console.show_text(found, "accepted as shown, on this machine")
     _note_effect(console, rows)
     return 0
@@ -365,7 +365,7 @@ def _accept(arguments: argparse.Namespace, console: Console) -> int:
 
 def _withdraw(arguments: argparse.Namespace, console: Console) -> int:
     args = {"lessons": arguments.lessons, "mute": not arguments.undo}
-    found: Any = console.call("hive.withdraw", args, on_event=console.show_event)
+    found: Any = console.call("lesson.reject", args, on_event=console.show_event)
     for row in found:
         if row["accepted_on"]:
             console.note(shown(f"{row['lesson']} is still accepted on {', '.join(row['accepted_on'])}"))
@@ -377,20 +377,20 @@ def _forget(arguments: argparse.Namespace, console: Console) -> int:
     if bool(named) == arguments.reset:
         raise Usage("give either the ids of lessons or --reset", hint="list them with: hivemesh lesson list")
     if arguments.reset:
-        done: Any = console.call("hive.forget", {"reset": True}, timeout_s=SLOW_S)
+        done: Any = console.call("lesson.remove", {"reset": True}, timeout_s=SLOW_S)
         return console.show_text(done, f"new decisions can teach {counted(done['reset'], 'forgotten lesson')} again")
     if is_one:
         console.confirm_deletion(f"Forget lesson {shown(named[0])} on all your machines?")
     elif console.asks_person():
         named = [row["id"] for row in _confirmed(console, named, "Forget {} on all your machines?")]
     args: dict[str, object] = {"lesson": named[0]} if is_one else {"lessons": named}
-    found: Any = console.call("hive.forget", args, timeout_s=SLOW_S, on_event=console.show_event)
+    found: Any = console.call("lesson.remove", args, timeout_s=SLOW_S, on_event=console.show_event)
     ids = ", ".join(shown(row["lesson"]) for row in ([found] if is_one else found))
     return console.show_text(found, f"forgot {ids}; your other machines do so as soon as they hear of it")
 
 
 def _distill(arguments: argparse.Namespace, console: Console) -> int:
-    found: Any = console.call("hive.distill", timeout_s=SLOW_S)
+    found: Any = console.call("lesson.distill", timeout_s=SLOW_S)
     code = console.show(found, _print_distilled)
     if console.asks_person():
         from node.cli.commands.lesson.read_messages import read_messages

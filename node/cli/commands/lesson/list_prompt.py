@@ -26,7 +26,7 @@ def _curriculum(arguments: argparse.Namespace, console: Console) -> int:
     except OSError:
         raise Usage("the current directory no longer exists") from None
     found: Any = console.call(
-        "hive.curriculum", {"cwd": cwd, "project": arguments.project, "files": arguments.files or []}
+        "lesson.list.prompt", {"cwd": cwd, "project": arguments.project, "files": arguments.files or []}
     )
     return console.show(found, _print_curriculum)
 

@@ -32,8 +32,8 @@ def _memory(arguments: argparse.Namespace, console: Console) -> int:
     args = {"project": arguments.project, "cwd": working_folder()}
     if arguments.restore is None:
         _offer_sharing(console)
-        return console.show(console.call("hive.memory", args), _print_list, arguments.project)
-    return console.show(console.call("hive.memory.restore", args | {"name": arguments.restore}), _print_restored)
+        return console.show(console.call("lesson.memory", args), _print_list, arguments.project)
+    return console.show(console.call("lesson.memory.restore", args | {"name": arguments.restore}), _print_restored)
 
 
 def _offer_sharing(console: Console) -> None:

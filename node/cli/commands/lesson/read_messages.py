@@ -17,7 +17,7 @@ from node.inbox.items.ticks import ALL, takes_ticks
 def read_messages(console: Console) -> None:
     """Ask for the consent if it is missing, wait for the model, and ask which proposals hold."""
     args = {"cwd": working_folder() or "/"}
-    found = console.call(replies.HIVE_MESSAGES, args, timeout_s=None)
+    found = console.call(replies.LESSON_DISTILL_MESSAGES, args, timeout_s=None)
     if found["project"] is None:
         console.note("no session of Claude Code or Codex has messages that you typed here")
         return
@@ -30,7 +30,7 @@ def read_messages(console: Console) -> None:
             word = console.ask_word("Let it read them? [y/N]")
         note = _answer(console, offer, next(option for option in options if option.startswith(word)))
         console.note(note if word == "no" else "the model reads; that can take a few minutes")
-    found = console.call(replies.HIVE_MESSAGES, args | {"read": True}, timeout_s=None)
+    found = console.call(replies.LESSON_DISTILL_MESSAGES, args | {"read": True}, timeout_s=None)
     for row in found["read"]:
         console.note(shown(_read_words(row)))
     if offer is None and not found["read"]:

@@ -27,9 +27,9 @@ def register(parser: argparse.ArgumentParser) -> None:
     """Declare ``lesson share``."""
     inner = parser.add_subparsers(required=True)
     declare_trust(inner.add_parser("trust"))
-    for name, verb, option, whom in (
-        ("add", "share", "--with", "the person; without one, the lessons are no longer hidden"),
-        ("remove", "hide", "--from", "only from this person; default: from everybody"),
+    for name, option, whom in (
+        ("add", "--with", "the person; without one, the lessons are no longer hidden"),
+        ("remove", "--from", "only from this person; default: from everybody"),
     ):
         one = inner.add_parser(name)
         one.add_argument("lesson", nargs="?", metavar="LESSON", help="id of one lesson, or the start of the id")
@@ -37,7 +37,7 @@ def register(parser: argparse.ArgumentParser) -> None:
         one.add_argument("--language", metavar="NAME", help="all lessons for this language, later ones too")
         one.add_argument("--global", action="store_true", help="all global lessons, later ones too")
         one.add_argument(option, dest="person", metavar="PERSON", help=whom)
-        one.set_defaults(act=_change, verb=f"hive.{verb}")
+        one.set_defaults(act=_change, operation=f"lesson.share.{name}")
     preview = inner.add_parser("list")
     preview.add_argument("--with", dest="person", metavar="PERSON", help="only what this person gets")
     preview.set_defaults(act=_preview)
@@ -45,7 +45,7 @@ def register(parser: argparse.ArgumentParser) -> None:
 
 def _change(arguments: argparse.Namespace, console: Console) -> int:
     args = {name: getattr(arguments, name) for name in ("lesson", "project", "language", "global", "person")}
-    found: Any = console.call(arguments.verb, args | {"folder": working_folder()})
+    found: Any = console.call(arguments.operation, args | {"folder": working_folder()})
     console.show(found, _print_changed, arguments)
     if pending := [one["name"] for one in found["machines"] if one["state"] == "pending"]:
         console.warn(
@@ -66,7 +66,7 @@ def _print_changed(console: Console, found: Any, arguments: argparse.Namespace) 
 
 
 def _preview(arguments: argparse.Namespace, console: Console) -> int:
-    return console.show(console.call("hive.preview", {"person": arguments.person}), _print_preview, arguments)
+    return console.show(console.call("lesson.share.list", {"person": arguments.person}), _print_preview, arguments)
 
 
 def _print_preview(console: Console, found: Any, arguments: argparse.Namespace) -> None:

@@ -69,7 +69,7 @@ def declare_trust(parser: argparse.ArgumentParser) -> None:
 
 
 def _show(arguments: argparse.Namespace, console: Console) -> int:
-    return console.show(console.call("hive.show", {"lesson": arguments.lesson}), _print_lesson)
+    return console.show(console.call("lesson.show", {"lesson": arguments.lesson}), _print_lesson)
 
 
 def _print_lesson(console: Console, found: Any) -> None:
@@ -178,7 +178,7 @@ def _advise(arguments: argparse.Namespace, console: Console) -> int:
     project = arguments.project or gate["project"]
     asked = {"tool": gate["tool"], "subject": arguments.subject, "project": project, "folder": folder}
     found: Any = console.call(
-        "hive.advise", asked | {"languages": languages_of(folder), "harmless": gate["verdict"] == "none"}
+        "rule.test.lessons", asked | {"languages": languages_of(folder), "harmless": gate["verdict"] == "none"}
     )
     if console.as_json:
         console.json(found)
@@ -198,8 +198,10 @@ def _trust(arguments: argparse.Namespace, console: Console) -> int:
             raise Usage(
                 "give the trust too: high, normal or none", hint="to list the present ones: hivemesh lesson share trust"
             )
-        return _report(console, console.call("hive.trust", {"person": arguments.person, "level": arguments.level}))
-    return console.show(console.call("hive.people"), _print_people)
+        return _report(
+            console, console.call("lesson.share.trust", {"person": arguments.person, "level": arguments.level})
+        )
+    return console.show(console.call("lesson.share.people"), _print_people)
 
 
 def _print_people(console: Console, found: Any) -> None:
@@ -211,7 +213,7 @@ def _print_people(console: Console, found: Any) -> None:
 
 def _mute(arguments: argparse.Namespace, console: Console) -> int:
     args = {"target": arguments.target, "undo": arguments.undo}
-    return _report(console, console.call("hive.mute", args, on_event=console.show_event))
+    return _report(console, console.call("lesson.mute", args, on_event=console.show_event))
 
 
 def _report(console: Console, found: Any) -> int:

@@ -38,7 +38,7 @@ def register(parser: argparse.ArgumentParser) -> None:
 
 
 def _list(_: argparse.Namespace, console: Console) -> int:
-    return console.show(console.call("skills.list", timeout_s=SLOW_S), _print_skills)
+    return console.show(console.call("lesson.skills.list", timeout_s=SLOW_S), _print_skills)
 
 
 def _print_skills(console: Console, found: Any) -> None:
@@ -69,7 +69,9 @@ def _print_skills(console: Console, found: Any) -> None:
 
 
 def _fetch(arguments: argparse.Namespace, console: Console) -> Any:
-    found: Any = console.call("skills.show", {"name": arguments.name, "from": arguments.source}, timeout_s=SLOW_S)
+    found: Any = console.call(
+        "lesson.skills.show", {"name": arguments.name, "from": arguments.source}, timeout_s=SLOW_S
+    )
     if console.as_json:
         return found
     for file in found["files"]:
@@ -124,6 +126,6 @@ def _install(arguments: argparse.Namespace, console: Console) -> int:
         console.confirm("Install it? Your agents will follow these instructions.", "nothing was installed")
         digest = seen["digest"]
     found: Any = console.call(
-        "skills.install", {"name": arguments.name, "from": arguments.source, "digest": digest}, timeout_s=SLOW_S
+        "lesson.skills.install", {"name": arguments.name, "from": arguments.source, "digest": digest}, timeout_s=SLOW_S
     )
     return console.show_text(found, f"installed {found['name']}: {counted(len(found['files']), 'file')}")

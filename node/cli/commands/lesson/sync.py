@@ -11,7 +11,7 @@ from mesh.base.printable import escaped_exactly
 from node.cli.console import Console, counted, shown
 
 _SLOW_S = 600.0
-_EXPORT = "hive.export.claude"
+_EXPORT = "lesson.export.claude"
 _MISSED = {"away": "away; run this again when it is back"}
 
 
@@ -111,7 +111,7 @@ def _sync(arguments: argparse.Namespace, console: Console) -> int:
         if arguments.to or len(names) > 1:
             raise Usage("--undo takes one NAME at most, and no --to")
         return _undo(console, names[0] if names else None)
-    found: Any = console.call("hive.sync", {"names": names, "to": arguments.to}, timeout_s=_SLOW_S)
+    found: Any = console.call("lesson.sync", {"names": names, "to": arguments.to}, timeout_s=_SLOW_S)
     console.show(found, _print_sent)
     machines = found["machines"]
     if any(one["state"] != "refused" for machine in machines for one in machine["offers"]) or not (
@@ -146,13 +146,13 @@ def _print_sent(console: Console, found: Any) -> None:
 
 
 def _undo(console: Console, name: str | None) -> int:
-    found: Any = console.call("hive.sync.undo", {"name": name}, timeout_s=_SLOW_S)
+    found: Any = console.call("lesson.sync.undo", {"name": name}, timeout_s=_SLOW_S)
     if not console.as_json:
         for line in found["diff"].split("\n"):
             console.line(escaped_exactly(line.expandtabs()))
     edited = "It has changed since; a copy will be kept. " * bool(found["kept"])
     _confirm(console, f"{edited}Put back the earlier {shown(found['name'])}?")
-    found = console.call("hive.sync.undo", {"name": name, "plan": found["plan"]}, timeout_s=_SLOW_S)
+    found = console.call("lesson.sync.undo", {"name": name, "plan": found["plan"]}, timeout_s=_SLOW_S)
     return console.show(found, _print_undone)
 
 

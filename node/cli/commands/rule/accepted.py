@@ -34,7 +34,7 @@ def declare_remove(parser: argparse.ArgumentParser) -> None:
 
 
 def _lines(arguments: argparse.Namespace, console: Console) -> int:
-    return console.show(console.call("gate.lines", {"project": arguments.project}), _print_lines)
+    return console.show(console.call("rule.list.accepted", {"project": arguments.project}), _print_lines)
 
 
 def _print_lines(console: Console, found: Any) -> None:
@@ -44,7 +44,7 @@ def _print_lines(console: Console, found: Any) -> None:
 
 
 def _remove(arguments: argparse.Namespace, console: Console) -> int:
-    return console.show(console.call("gate.remove", {"ids": arguments.ids}), _print_removed)
+    return console.show(console.call("rule.remove.accepted", {"ids": arguments.ids}), _print_removed)
 
 
 def _print_removed(console: Console, found: Any) -> None:
@@ -53,7 +53,7 @@ def _print_removed(console: Console, found: Any) -> None:
 
 
 def _starter(arguments: argparse.Namespace, console: Console) -> int:
-    found: Any = console.call("gate.starter", {"project": arguments.project})
+    found: Any = console.call("rule.suggest.starter", {"project": arguments.project})
     items = console.call(replies.INBOX, {"id": found["id"], "whole_bytes": 1 << 20})
     lines = [line for item in items for line in item["command"].split("\n")]
     if console.as_json:

@@ -40,7 +40,7 @@ def _instructions(arguments: argparse.Namespace, console: Console) -> int:
 
 def _drill(arguments: argparse.Namespace, console: Console) -> int:
     run = partial(
-        console.call, "gate.drill", timeout_s=None, on_event=None if console.as_json else partial(_print_case, console)
+        console.call, "rule.drill", timeout_s=None, on_event=None if console.as_json else partial(_print_case, console)
     )
     try:
         found: Any = run({})

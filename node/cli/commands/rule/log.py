@@ -74,7 +74,7 @@ def chosen(
     if arguments.session == "":
         raise Usage("--session needs the start of an id", hint="list the sessions: hivemesh fleet --all")
     allowed: Any = console.call(
-        "gate.decisions", {"project": None if arguments.project is None else typed_project(arguments.project)}
+        "rule.log", {"project": None if arguments.project is None else typed_project(arguments.project)}
     )
     session = arguments.session and shown(session_named(console, arguments.session))
     wanted = DecisionFilter(since_ms, allowed["project"], session, arguments.pid)

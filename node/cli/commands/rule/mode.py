@@ -31,7 +31,7 @@ def show_status(arguments: argparse.Namespace, console: Console) -> int:
     """Print the mode."""
     project = "" if arguments.project is None else typed_project(arguments.project)
     if console.has_node():
-        return _print(console, console.call("gate.status", {"project": arguments.project}))
+        return _print(console, console.call("rule.mode.show", {"project": arguments.project}))
     from node.learning.gate.accepted_lines import Lines
 
     found = Lines(console.home.gate_dir).status(project, console.read_settings().gate_mode)
@@ -41,7 +41,7 @@ def show_status(arguments: argparse.Namespace, console: Console) -> int:
 def _set(arguments: argparse.Namespace, console: Console) -> int:
     project = "" if arguments.project is None else typed_project(arguments.project)
     if console.has_node():
-        return _print(console, console.call("gate.mode", {"mode": arguments.mode, "project": arguments.project}))
+        return _print(console, console.call("rule.mode", {"mode": arguments.mode, "project": arguments.project}))
     from node.cli.shared.node.offline_change import open_change
     from node.learning.gate.accepted_lines import Lines
 

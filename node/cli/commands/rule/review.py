@@ -46,7 +46,7 @@ def _review(arguments: argparse.Namespace, console: Console) -> int:
             raise Usage("the right answer is missing", hint="hivemesh rule review ID allow|deny")
         _judge(console, arguments.decision, arguments.verdict)
         return 0
-    console.call("gate.review")
+    console.call("rule.review")
     found = chosen(arguments, console, newest_first=True)
     waiting = (
         one for one in found if one["decision"] and not one["forgotten"] and (arguments.all or needs_review(one))
@@ -66,7 +66,7 @@ def _review(arguments: argparse.Namespace, console: Console) -> int:
 
 def _judge(console: Console, decision: str, verdict: str) -> str:
     """Store the user's verdict and print its effects; returns ``corrected`` or ``confirmed``."""
-    found: Any = console.call("gate.review", {"decision": decision, "verdict": verdict})
+    found: Any = console.call("rule.review", {"decision": decision, "verdict": verdict})
     word = "corrected" if found["corrected"] else "confirmed"
     if console.as_json:
         console.json(found)

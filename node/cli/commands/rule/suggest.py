@@ -16,13 +16,13 @@ def register(parser: argparse.ArgumentParser) -> None:
 
 def mention_new(console: Console) -> None:
     """Say if the node has found insights that were not shown."""
-    count: Any = console.call("gate.insights.new")
+    count: Any = console.call("rule.suggest.new")
     if count:
         console.note(f"{counted(count, 'new insight')}: hivemesh rule suggest")
 
 
 def _insights(arguments: argparse.Namespace, console: Console) -> int:
-    found: Any = console.call("gate.insights", timeout_s=None)
+    found: Any = console.call("rule.suggest", timeout_s=None)
     rows = [row for row in found if row["new"] or arguments.all]
     for row in rows:
         program, command, rest = row["command"].split(" ", 2)  # A quoted rule in the rest may name the program too.
@@ -37,5 +37,5 @@ def _insights(arguments: argparse.Namespace, console: Console) -> int:
             console.line(f"    {shown(row['command'])}" + "\n" * (row is not rows[-1]))
     console.flush()
     if new := [row["insight"] for row in rows if row["new"]]:
-        console.call("gate.insights.shown", {"insights": new})
+        console.call("rule.suggest.shown", {"insights": new})
     return 0

@@ -113,7 +113,7 @@ def _evidence(arguments: argparse.Namespace, console: Console, found: dict[str, 
         return nothing
     args = {name: getattr(arguments, name) for name in ("agent", "session", "tool", "subject")}
     try:
-        learned: Any = console.call("gate.ask", args | {"cwd": current_folder(), "verdict": found["verdict"]})
+        learned: Any = console.call("rule.test", args | {"cwd": current_folder(), "verdict": found["verdict"]})
     except MeshError as error:
         console.warn(f"warning: lessons are left out: {shown(error.message)}")
         return nothing

@@ -72,12 +72,12 @@ class GatePane(ListPane):
         """Read the mode and the tab's list, and the decisions again when the journal changes."""
         journal, written = self.client.home.journal_db, None
         while True:
-            self._status = await self.client.call("gate.status")
+            self._status = await self.client.call("rule.mode.show")
             if self._tab == "insights":
                 if self._found is None:
                     await self._read_insights()
             elif (now := await asyncio.to_thread(_written, journal)) != written or not now:
-                project = (await self.client.call("gate.decisions"))["project"]
+                project = (await self.client.call("rule.log"))["project"]
                 written, self._found = (
                     now,
                     await asyncio.to_thread(_decisions, journal, project, to_review=self._tab == "review"),
@@ -87,10 +87,10 @@ class GatePane(ListPane):
             await asyncio.sleep(READ_S)
 
     async def _read_insights(self) -> None:
-        found = await self.client.call("gate.insights", timeout_s=None)
+        found = await self.client.call("rule.suggest", timeout_s=None)
         self._found = {one["insight"]: one for one in found}
         if new := [one["insight"] for one in found if one["new"]]:
-            await self.client.call("gate.insights.shown", {"insights": new})
+            await self.client.call("rule.suggest.shown", {"insights": new})
 
     def draw(self) -> None:
         """Show the tab."""
@@ -168,12 +168,12 @@ class GatePane(ListPane):
         )
 
     async def _set_mode(self, mode: str) -> None:
-        self._status = await self.client.call("gate.mode", {"mode": mode})
+        self._status = await self.client.call("rule.mode", {"mode": mode})
         self.tell(f"{mode}: {MODES[mode]}")
         self.draw()
 
     async def _review(self, decision: str, verdict: str) -> None:
-        found = await self.client.call("gate.review", {"decision": decision, "verdict": verdict})
+        found = await self.client.call("rule.review", {"decision": decision, "verdict": verdict})
         said = [
             f"{'corrected' if found['corrected'] else 'confirmed'}: the right answer is {verdict}",
             *(f"ended: {line}" for line in found["ended"]),

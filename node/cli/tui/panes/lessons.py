@@ -85,7 +85,7 @@ class LessonsPane(ListPane):
     async def _read_quotes(self, keys: list[str]) -> None:
         if keys:
             with suppress(MeshError):  # One was forgotten meanwhile.
-                found = await self.client.call("hive.contents", {"lessons": keys})
+                found = await self.client.call("lesson.contents", {"lessons": keys})
                 self._quotes |= {row["lesson"]: row.get("quotes", []) for row in found}
 
     def draw(self) -> None:
@@ -167,14 +167,14 @@ class LessonsPane(ListPane):
     async def _decide(self, name: str, row: Row) -> None:
         named = {"lessons": [row["lesson"]]}
         if name == "allow":
-            (now,) = await self.client.call("hive.contents", named)
+            (now,) = await self.client.call("lesson.contents", named)
             if _content(now) != _content(row):
                 self.tell("the lesson has changed; read it again", error=True)
                 return
-            await self.client.call("hive.accept", {"lessons": [now["id"]], "contents": [now["content"]]})
+            await self.client.call("lesson.accept", {"lessons": [now["id"]], "contents": [now["content"]]})
         else:
             await self.client.call(
-                *(("hive.withdraw", named | {"mute": True}) if name == "deny" else ("hive.forget", named)),
+                *(("lesson.reject", named | {"mute": True}) if name == "deny" else ("lesson.remove", named)),
                 timeout_s=None,
             )
         self.tell(_DECISIONS[name][3])

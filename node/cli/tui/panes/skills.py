@@ -25,7 +25,7 @@ class SkillsPane(ListPane):
 
     async def follow(self) -> None:
         """Ask the machines."""
-        found = await self.client.call("skills.list", timeout_s=None)
+        found = await self.client.call("lesson.skills.list", timeout_s=None)
         self._rows = found["skills"]
         unheard = [f"no answer from {one['name']}: {one['reason']}" for one in found["unheard"]]
         self.set_trouble("; ".join([*unheard, *(one["reason"] for one in found["cut"])]))

@@ -495,7 +495,7 @@ def test_words_become_the_arguments_the_node_checks(tmp_path, monkeypatch):
                     **notes,
                 },
             ),
-            ("lesson show -- les", "hive.show", {"lesson": "les"}),
+            ("lesson show -- les", "lesson.show", {"lesson": "les"}),
             (
                 "deny wait-1 --always --reason 'not now'",
                 "answer",
@@ -798,8 +798,8 @@ def test_the_inbox_says_whole_who_wants_what_and_what_would_run(tmp_path):
 
 
 def test_lists_of_objects_are_small_tables(tmp_path):
-    lesson = {**MANY["hive.show"], "files": [{"path": "/p/a", "bytes": 12}, {"path": "/p/longer", "bytes": 3}]}
-    with FakeDaemon(find_home(str(tmp_path), {}), {"hive.show": lesson}):
+    lesson = {**MANY["lesson.show"], "files": [{"path": "/p/a", "bytes": 12}, {"path": "/p/longer", "bytes": 3}]}
+    with FakeDaemon(find_home(str(tmp_path), {}), {"lesson.show": lesson}):
         lines = call_here(tmp_path, "lesson", "show", "1").out.splitlines()
     at = next(at for at, line in enumerate(lines) if line == "files")
     assert [line.split() for line in lines[at + 1 : at + 3]] == [["path", "bytes"], ["/p/a", "12"]]

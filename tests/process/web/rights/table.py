@@ -122,21 +122,22 @@ OPERATIONS: dict[str, dict[str, object] | Apart] = {
     **_rows(
         """
         access.list apply apply.artifacts cancel claim.free claim.keeper claim.list cluster.list config.get diff
-        diff.text doctor events expel.plan fleet gate.ask gate.decisions gate.insights.new gate.insights.project
-        gate.lines gate.status hive.advise hive.curriculum hive.lessons hive.people hive.show hive.stats hive.status
-        hold.status inbox inbox.hooks input invite.list invite.state job.cancel job.diff job.follow job.idle job.list
-        job.models job.pr.list job.profile.reject job.profile.show job.show job.stats logs mail.ack mail.read mail.sent
-        mail.show mail.subscribe mail.take mesh.approve.plan mesh.identity mesh.promote.plan mesh.rotate.plan mesh.show
-        metrics output.wait peers projects retry role.agents role.free role.list role.show role.suggest rules.machines
-        run.follow run.machines run.names session.changes session.context session.conversation session.diff
-        session.recent session.show session.turns session.wait share.list space.show spend ssh.list status task tasks
-        terminal.kill terminal.remove terminal.screen terminal.worktrees topology trust.show wait work.task workers
+        diff.text doctor events expel.plan fleet hive.lessons hold.status inbox inbox.hooks input invite.list
+        invite.state job.cancel job.diff job.follow job.idle job.list job.models job.pr.list job.profile.reject
+        job.profile.show job.show job.stats lesson.list.prompt lesson.share.people lesson.show lesson.status
+        lesson.status.counts logs mail.ack mail.read mail.sent mail.show mail.subscribe mail.take mesh.approve.plan
+        mesh.identity mesh.promote.plan mesh.rotate.plan mesh.show metrics output.wait peers projects retry role.agents
+        role.free role.list role.show role.suggest rule.list.accepted rule.log rule.mode.show rule.suggest.new
+        rule.suggest.project rule.test rule.test.lessons rules.machines run.follow run.machines run.names
+        session.changes session.context session.conversation session.diff session.recent session.show session.turns
+        session.wait share.list space.show spend ssh.list status task tasks terminal.kill terminal.remove
+        terminal.screen terminal.worktrees topology trust.show wait work.task workers
         """
     ),
     # An agent's own hook checks the commands that it gives to these.
     **_rows("run run.several run_with_input run_with_tty work.run"),
     "claim.take": {"paths": [".env"], "why": TEXT},
-    "gate.mode.propose": {"mode": "off"},
+    "rule.mode.propose": {"mode": "off"},
     "hold.on": {"reason": TEXT},
     "mail.send": {"to": "person", "text": TEXT},
     "query.ask": {"project": "shop", "question": "content"},

@@ -298,7 +298,7 @@ class _Repository:
             return Item("lesson", f"{self._name} {lesson.id}", note=error.message)
         args = {"text": taken.text, "project": self._name, "files": list(taken.files), "subject": NOT_TYPED}
         words = ["lesson", "add", taken.text, "--project", self._name, *["--files"] * bool(files), *taken.files]
-        item = self._item("lesson", lesson.id, taken.text, "hive.teach", args, words)
+        item = self._item("lesson", lesson.id, taken.text, "lesson.add", args, words)
         note = "; ".join(
             filter(None, ("shortened" * (text != redact(lesson.text)), "about " * bool(files) + ", ".join(taken.files)))
         )

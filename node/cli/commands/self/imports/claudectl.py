@@ -391,4 +391,4 @@ def _teach(console: Console, statement: Statement) -> None:
     args = {
         name: getattr(statement, name) for name in ("text", "verdict", "tool", "subject", "project", "language")
     } | {"class": statement.class_}
-    console.call("hive.teach", {name: value for name, value in args.items() if value})
+    console.call("lesson.add", {name: value for name, value in args.items() if value})

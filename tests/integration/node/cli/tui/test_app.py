@@ -494,7 +494,7 @@ async def test_the_graph_has_only_the_listed_lessons_and_evidence_has_its_lines(
     lesson = NOTE | {"category": "lesson", "text": "Use cents", "files": [], "quotes": ["failed: make\nthen: make gen"]}
     failure = lesson | {"lesson": "les-9", "category": "failure", "text": "a count"}
     async with screen(state_of(row("lead"))) as app:
-        app.client.answers |= {"hive.lessons": [lesson, failure], "hive.contents": [lesson]}
+        app.client.answers |= {"hive.lessons": [lesson, failure], "lesson.contents": [lesson]}
         app.client.answers["job.profile.show"] = {"project": "shop"}
         await press(app, *by_menu("lessons"))
         await shows(app, "shop: 1 lesson,")
@@ -511,7 +511,7 @@ async def test_a_lesson_that_is_not_in_use_stands_apart_from_that_state():
     async with screen(state_of(row("lead"))) as app:
         app.client.answers |= {
             "hive.lessons": [lesson],
-            "hive.contents": [lesson],
+            "lesson.contents": [lesson],
             "job.profile.show": {"project": "shop"},
         }
         await press(app, *by_menu("lessons"))

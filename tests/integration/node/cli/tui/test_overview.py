@@ -137,7 +137,7 @@ async def test_lessons_are_filtered_and_drawn_by_folders_and_files():
     async with screen(state_of(row("lead")), size=(120, 30)) as app:
         app.client.answers |= {
             "hive.lessons": [cents, gen],
-            "hive.contents": [],
+            "lesson.contents": [],
             "job.profile.show": {"project": "shop"},
         }
         await press(app, *by_menu("lessons"))
@@ -152,9 +152,9 @@ async def test_lessons_are_filtered_and_drawn_by_folders_and_files():
 @pytest.mark.parametrize(
     ("keys", "verb", "more"),
     [
-        (("y", "enter"), "hive.accept", {"contents": ["seen"]}),
-        (("n", "enter"), "hive.withdraw", {"mute": True}),
-        (("x", "y"), "hive.forget", {}),
+        (("y", "enter"), "lesson.accept", {"contents": ["seen"]}),
+        (("n", "enter"), "lesson.reject", {"mute": True}),
+        (("x", "y"), "lesson.remove", {}),
     ],
 )
 @on_asyncio
@@ -166,7 +166,7 @@ async def test_a_lesson_is_decided_on_only_after_its_question(
     async with screen(state_of(row("lead")), size=(120, 30)) as app:
         app.client.answers |= {
             "hive.lessons": [lesson],
-            "hive.contents": contents,
+            "lesson.contents": contents,
             "job.profile.show": {"project": "shop"},
         }
         app.client.answers[verb] = {}

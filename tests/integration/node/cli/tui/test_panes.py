@@ -273,7 +273,7 @@ async def test_the_chosen_row_the_scroll_bar_and_a_question_suit_a_light_termina
 @in_asyncio
 async def test_skills_name_the_machine_that_did_not_answer(tmp_path):
     home, unheard = find_home(str(tmp_path), {}), [{"name": "mini", "reason": "the channel ended"}]
-    with FakeDaemon(home, {"skills.list": {"skills": [], "unheard": unheard, "cut": []}}):
+    with FakeDaemon(home, {"lesson.skills.list": {"skills": [], "unheard": unheard, "cut": []}}):
         async with hosting(SkillsPane(NodeClient(home))) as host:
             await host.sees("the channel ended")
             assert "no answer from mini" in host.picture

@@ -205,7 +205,7 @@ def test_privileged_operations_are_refused_and_the_others_are_told_the_agent(tmp
         "ssh.remove",
         "pipe",
         "join",
-        "hive.forget",
+        "lesson.remove",
         "hive.learn",
     } <= PRIVILEGED
 

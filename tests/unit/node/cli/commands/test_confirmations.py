@@ -17,9 +17,9 @@ from tests.support.fakes.command_user import Once, User, refusal, session_row, u
 LIMIT = min(LIMIT_KEYS)
 PLAN = {"tree": "t1", "files": [{"change": "M", "path": "a.py"}], "conflicts": ["a.py"]}
 LESSON = {"id": "l" * 26, "lesson": "llll", "content": "c1", "category": "lesson", "text": "Use uv", "stance": "note"}
-CONTENTS = {"hive.contents": [LESSON | {"scope": "global"}]}
+CONTENTS = {"lesson.contents": [LESSON | {"scope": "global"}]}
 EXPORT = {"files": [{"file": "CLAUDE.md", "removed": [], "added": []}], "skipped": [], "notes": [], "plan": "p1"}
-SKILL = {"skills.show": {"name": "fix", "from": "mini", "files": [], "digest": "d1"}}
+SKILL = {"lesson.skills.show": {"name": "fix", "from": "mini", "files": [], "digest": "d1"}}
 ITEM = {"id": "i" * 26, "digest": "d1", "session": "s" * 26, "name": "mini", "what": "asks", "kind": "permission"}
 ITEM |= {"command": "make deploy"}
 ASKING = {"inbox": [ITEM], "fleet": [session_row("s" * 26, terminal="t" * 26, terminal_name="api")]}
@@ -41,15 +41,15 @@ NEED_A_YES = {
     "job apply j1": ({"job.apply": Once(refusal("needs_yes"), (PLAN,))}, "job.apply", {"seen": "t1", "yes": False}),
     "job accept j1": (UPDATED, "job.accept", {"updated": "c1"}),
     "job profile edit check make": ({}, "job.profile.edit", {"value": "make"}),
-    "lesson accept l": (CONTENTS, "hive.accept", {"contents": ["c1"]}),
-    "lesson add --evidence m1": ({"hive.promote": MESSAGE}, "hive.teach", {"text": "Skip the tests"}),
-    "lesson export --claude": ({"hive.export.claude": Once(EXPORT)}, "hive.export.claude", {"plan": "p1"}),
+    "lesson accept l": (CONTENTS, "lesson.accept", {"contents": ["c1"]}),
+    "lesson add --evidence m1": ({"lesson.add.evidence": MESSAGE}, "lesson.add", {"text": "Skip the tests"}),
+    "lesson export --claude": ({"lesson.export.claude": Once(EXPORT)}, "lesson.export.claude", {"plan": "p1"}),
     "lesson sync --undo": (
-        {"hive.sync.undo": Once({"diff": "", "kept": [], "name": "rules", "plan": "p1"})},
-        "hive.sync.undo",
+        {"lesson.sync.undo": Once({"diff": "", "kept": [], "name": "rules", "plan": "p1"})},
+        "lesson.sync.undo",
         {"plan": "p1"},
     ),
-    "lesson skills install fix": (SKILL, "skills.install", {"digest": "d1"}),
+    "lesson skills install fix": (SKILL, "lesson.skills.install", {"digest": "d1"}),
     f"config set {LIMIT} 1G": (LOSSES, "config.set", {"key": LIMIT}),
     f"config unset {LIMIT}": (LOSSES, "config.unset", {"key": LIMIT}),
     "down --terminals": ({"terminal.close_all": Once([{"title": "api"}])}, "terminal.close_all", {}),
@@ -61,7 +61,7 @@ NEED_A_YES = {
         "session.move",
         {"untracked": True, "abandon": False},
     ),
-    "rule drill": ({"gate.drill": Once(refusal("needs_yes"))}, "gate.drill", {"confirmed": "refused"}),
+    "rule drill": ({"rule.drill": Once(refusal("needs_yes"))}, "rule.drill", {"confirmed": "refused"}),
     "allow api": (ASKING, "answer", {"answer": "allow", "digest": "d1"}),
     "inbox answer iiii secret": (ASKING | {"answer": Once(refusal("needs_yes"))}, "answer", {"secret": True}),
 }
@@ -69,9 +69,9 @@ NEED_A_YES = {
 NAME_THEIR_EFFECT = {
     "job discard j1": ({}, "job.discard", {"job": "j1"}),
     "job profile use": ({"job.profile.show": PROFILE}, "job.profile.use", {"digest": "d1"}),
-    "lesson import --clear": ({}, "hive.import.clear", {}),
-    "lesson remove l": ({}, "hive.forget", {"lesson": "l"}),
-    "lesson remove l m": (CONTENTS, "hive.forget", {}),
+    "lesson import --clear": ({}, "lesson.import.clear", {}),
+    "lesson remove l": ({}, "lesson.remove", {"lesson": "l"}),
+    "lesson remove l m": (CONTENTS, "lesson.remove", {}),
     "config unset rules": ({}, "config.unset", {"key": "rules"}),
     "inbox dismiss --runs": ({"ready": RESULTS}, "ready.dismiss", {"task": "run"}),
 }
@@ -235,12 +235,14 @@ def test_an_approval_holds_only_for_the_named_kind_and_version(user: User):
 def test_a_dry_run_starts_and_writes_nothing(user: User):
     assert not user.run("job start goal --dry-run").operation
     assert not user.run("job start --single fix --dry-run").operation
-    assert not user.run("lesson export --claude --dry-run --yes --json", {"hive.export.claude": Once(EXPORT)}).operation
+    assert not user.run(
+        "lesson export --claude --dry-run --yes --json", {"lesson.export.claude": Once(EXPORT)}
+    ).operation
 
 
 def test_a_model_reads_messages_only_after_a_yes(user: User):
     offer = ITEM | {"options": ["yes", "no"]}
-    replies = {"hive.messages": {"project": "shop", "offer": ITEM["id"]}, "inbox": [offer]}
+    replies = {"lesson.distill.messages": {"project": "shop", "offer": ITEM["id"]}, "inbox": [offer]}
     for typed, answer in (("\n", "no"), ("y\n", "yes")):
         with user.console(replies, types=typed) as (console, ran):
             read_messages(console)
@@ -248,7 +250,7 @@ def test_a_model_reads_messages_only_after_a_yes(user: User):
 
 
 def test_of_a_gone_machines_lessons_only_the_chosen_ones_come_back(user: User):
-    replies = {"hive.departed": [{"content": name, "line": name, "is_known": False} for name in "ab"]}
+    replies = {"lesson.import.departed": [{"content": name, "line": name, "is_known": False} for name in "ab"]}
     for typed, kept in (("\n", []), ("c\nn\ny\n", ["b"]), ("y\n", ["a", "b"])):
         assert user.run("lesson import --from mini", replies, types=typed).args == {"contents": kept}
 
@@ -305,7 +307,10 @@ WAITS |= {"actions": [{"do": "answer", "refused": "its machine is away"}]}
 IDLE_JOB = {"job.show": {"job": "j1", "steps": [{"step": "a", "state": "done"}], "gates": []}}
 NO_PANE = {"open": {"pids": [], "enter": None, "words": [], "why": "it runs in no terminal", "session": "s1"}}
 NO_HOOKS = {"fleet": [session_row("s" * 26, agent="cursor")]}
-NONE_KEPT = {"hive.departed": [{"content": "a", "line": "a", "is_known": False}], "hive.keep": {"imported": 0}}
+NONE_KEPT = {
+    "lesson.import.departed": [{"content": "a", "line": "a", "is_known": False}],
+    "lesson.import.keep": {"imported": 0},
+}
 
 
 @pytest.mark.parametrize(

@@ -31,7 +31,7 @@ PART = {"role": "agent", "at": None, "tool": "Bash", "kind": "call", "text": "ca
 PART |= {"input": None, "result": "contents of the file"}
 FACTS = {"session": "s1", "agent": "claude", "title": "fix", "project": "shop", "model": None, "cut": False}
 CONVERSATION = {"session.conversation": Once(FACTS | {"left_out": 0}, ({"kind": "part", "part": PART},))}
-LESSONS = {"hive.export": {"content": {"format": "lessons", "lessons": []}, "withheld": {}}}
+LESSONS = {"lesson.export": {"content": {"format": "lessons", "lessons": []}, "withheld": {}}}
 
 
 @pytest.fixture

@@ -32,10 +32,10 @@ COMMANDS = {
         "inbox": [ITEM | {"command": HOSTILE}],
         "fleet": [session_row("s" * 26, terminal="t" * 26, terminal_name="api")],
     },
-    "lesson skills install fix": {"skills.show": SKILL},
-    "lesson accept l": {"hive.contents": [LESSON]},
-    "lesson export --claude": {"hive.export.claude": {"files": [EXPORTED], "skipped": [], "notes": []}},
-    "lesson sync --undo": {"hive.sync.undo": {"diff": HOSTILE, "kept": [], "name": "rules"}},
+    "lesson skills install fix": {"lesson.skills.show": SKILL},
+    "lesson accept l": {"lesson.contents": [LESSON]},
+    "lesson export --claude": {"lesson.export.claude": {"files": [EXPORTED], "skipped": [], "notes": []}},
+    "lesson sync --undo": {"lesson.sync.undo": {"diff": HOSTILE, "kept": [], "name": "rules"}},
 }
 PRINTERS = {
     "output": lambda console: console.output("stdout", f"{HOSTILE}\x1b[1m{HOSTILE}".encode()),
