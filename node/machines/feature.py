@@ -44,13 +44,13 @@ MACHINES: Feature[MachineHandlers] = Feature(
     operations=(
         Operation(replies.STATUS, "status", agents="unchecked"),
         Operation(replies.PEERS, "peers", agents="unchecked"),
-        Operation("peers.forget", "peers_forget", agents="refused"),
+        Operation("machine.forget", "peers_forget", agents="refused"),
         Operation("mesh.show", "mesh_show", agents="allowed"),
-        Operation("mesh.identity", "mesh_identity", agents="allowed"),
-        Operation("mesh.root.apply", "root_apply", agents="refused"),
-        Operation("discover", "discover", agents="allowed"),
-        Operation("connect", "connect", agents="refused"),
-        Operation("connect.any", "connect_any", agents="refused", command="machine connect"),
+        Operation("machine.key.show", "mesh_identity", agents="allowed"),
+        Operation("machine.key.root.apply", "root_apply", agents="refused"),
+        Operation("machine.discover", "discover", agents="allowed"),
+        Operation("machine.connect", "connect", agents="refused"),
+        Operation("machine.connect.any", "connect_any", agents="refused", command="machine connect"),
     ),
 )
 
@@ -69,7 +69,7 @@ NODE_COMMANDS: Feature[NodeHandlers] = Feature(
         Operation(replies.CONFIG_SET, "config_set", agents="refused"),
         Operation("config.reload", "config_reload", agents="refused"),
         Operation("down", "down", agents="refused"),
-        Operation("events", "events", agents="allowed"),
+        Operation("self.events", "events", agents="allowed"),
     ),
 )
 POOL: Feature[object] = Feature(
@@ -106,8 +106,8 @@ MACHINE_TRUST: Feature[TrustHandlers] = Feature(
     "rights",
     _open_trust,
     operations=(
-        Operation("trust.show", "show", agents="allowed"),
-        Operation("trust.change", "change", agents="refused", command="machine trust"),
+        Operation("machine.trust", "show", agents="allowed"),
+        Operation("machine.trust.change", "change", agents="refused", command="machine trust"),
         Operation("trust.gaps", "gaps", agents="refused", command="machine trust"),
     ),
     wraps=(replies.CONFIG_SET,),

@@ -177,7 +177,7 @@ TASK_COMMANDS: Feature[TaskHandlers] = Feature(
             replies.DELEGATE, "delegate", agents="allowed", person_only=STARTING_AGENT | WIDENING, shows_presence=True
         ),
         Operation(replies.SAY, "say", agents="allowed", person_only=SUBMITTING, shows_presence=True),
-        Operation(replies.RETRY, "retry", agents="allowed", person_only=SUBMITTING, shows_presence=True),
+        Operation(replies.TASK_RETRY, "retry", agents="allowed", person_only=SUBMITTING, shows_presence=True),
         Operation(replies.CANCEL, "cancel", agents="allowed", shows_presence=True),
         Operation(replies.TASKS, "list_tasks", agents="allowed"),
         Operation(replies.TASK, "task", agents="allowed"),
@@ -218,9 +218,9 @@ CLUSTERS: Feature[object] = Feature(
     "clusters",
     "node.tasks.cluster_handlers:ClusterHandlers",
     operations=(
-        Operation("cluster.add", "add", agents="refused"),
-        Operation("cluster.list", "list", agents="allowed"),
-        Operation("cluster.remove", "remove", agents="refused"),
+        Operation("machine.cluster.add", "add", agents="refused"),
+        Operation("machine.cluster.list", "list", agents="allowed"),
+        Operation("machine.cluster.remove", "remove", agents="refused"),
     ),
     prepare=_announce_clusters,
 )

@@ -96,7 +96,7 @@ def mirror_pytest(machine: Machine) -> None:
 
 
 def rights(machine: Machine) -> list[str]:
-    (other,) = machine.ask("trust.show")["machines"]
+    (other,) = machine.ask("machine.trust")["machines"]
     return [other[right] for right in ("runs", "terminals", "sessions", "updates")]
 
 

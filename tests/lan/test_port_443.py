@@ -170,6 +170,6 @@ def test_caddy_and_plain_nginx_lead_to_the_node_although_the_proxy_is_wrong(worl
     laptop = world.restart(world.home, HTTPS_PROXY=world.proxy("wrong"))
     until("it is linked", lambda: address_of_link(laptop) == URL, WAIT_S)
     for address in (f"wss://{NAME}:8443/hive", f"{NAME}:80", f"{world.web.address}:81"):
-        assert ask(laptop, "connect.any", node="vps", addresses=[address]) == address
+        assert ask(laptop, "machine.connect.any", node="vps", addresses=[address]) == address
     laptop.resolve({"not-advertised.example.org": world.vps.address})
     laptop.run("machine", "connect", "vps", "not-advertised.example.org")

@@ -19,7 +19,7 @@ def item_id(machine: Machine, text: str) -> str:
 
 
 def speakers(machine: Machine) -> set[str]:
-    return {row["name"] for row in machine.ask("trust.show")["machines"] if row["sessions"] == "yes"}
+    return {row["name"] for row in machine.ask("machine.trust")["machines"] if row["sessions"] == "yes"}
 
 
 def test_the_command_asks_about_each_right_and_each_no_holds() -> None:

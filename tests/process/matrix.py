@@ -532,7 +532,7 @@ def retried(stage: Stage) -> tuple[list[Errand], Drive]:
     def drive(errand: Errand, task: dict[str, Any]) -> None:
         _let_end(errand, task)
         if task["state"] == "failed" and task["attempt"] == 1 and not errand.retried:
-            errand.retried = stage.ask(stage.requester, "retry", {"task": task["task"]}) is not None
+            errand.retried = stage.ask(stage.requester, "task.retry", {"task": task["task"]}) is not None
 
     return [errand], drive
 

@@ -158,7 +158,7 @@ def _invite(arguments: argparse.Namespace, console: Console) -> int:
 
 def _ask_person(console: Console) -> str | None:
     """Ask whose machine it is; None for the person's own."""
-    own = {"", "y", "yes", "me", "mine", "my own", console.call("mesh.identity")["owner"].casefold()}
+    own = {"", "y", "yes", "me", "mine", "my own", console.call("machine.key.show")["owner"].casefold()}
     question = "Whose machine is it? Enter if it is yours, or the person's name:"
     while line := console.read_answer(question):
         name = line.strip()

@@ -118,7 +118,7 @@ def settle_speakers(console: Console, *, chooses: bool) -> None:
         words = dict.fromkeys(keep_trusted(console, labels), "yes")
     for node, word in words.items():
         try:
-            console.call("trust.change", {"machine": node, "sessions": word})
+            console.call("machine.trust.change", {"machine": node, "sessions": word})
         except MeshError as error:
             console.warn(f"warning: nothing was changed for {labels[node]}: {shown(error.message)}")
 

@@ -166,7 +166,7 @@ class FleetScreen(App[None], inherit_bindings=False):
         self.start(partial(run_poll, self.client, self.state, self._polled), "node")
         self.start(partial(run_ready, self.client, self.state, self.draw), "node")
         if self.looks_nearby:
-            self.start(partial(run_watch, self.client, "pair.nearby", {}, self._take_nearby), "node")
+            self.start(partial(run_watch, self.client, "machine.pair.nearby", {}, self._take_nearby), "node")
 
     def _take_nearby(self, rows: list[Row] | None) -> None:
         self._nearby = [row["name"] for row in rows or ()]

@@ -62,16 +62,18 @@ def _resume_terms(node: Node, nursery: Supervisor) -> None:
 INDEX_TERMS: Feature[Any] = Feature(
     "search terms",
     "node.machines.access.index_terms:IndexTerms",
-    operations=(Operation(replies.QUERY_TERMS, "choose", agents="refused", command="share index build --terms"),),
+    operations=(
+        Operation(replies.SHARE_INDEX_BUILD_TERMS, "choose", agents="refused", command="share index build --terms"),
+    ),
     prepare=_resume_terms,
 )
 ACCESS: Feature[AccessHandlers] = Feature(
     "the upkeep of grants",
     _open,
     operations=(
-        Operation("access.grant", "grant", agents="refused"),
+        Operation("share.add.outsider", "grant", agents="refused", command="share add --outsider"),
         Operation("access.list", "list_grants", agents="allowed"),
-        Operation("access.rotate", "rotate", agents="refused"),
-        Operation("access.revoke", "revoke", agents="refused"),
+        Operation("share.rotate", "rotate", agents="refused"),
+        Operation("share.remove.outsider", "revoke", agents="refused", command="share remove --outsider"),
     ),
 )

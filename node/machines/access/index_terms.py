@@ -52,7 +52,7 @@ class _Progress:
 
 
 class IndexTerms:
-    """Answers ``query.terms``, and works on one index at a time."""
+    """Answers ``share.index.build.terms``, and works on one index at a time."""
 
     def __init__(self, node: Node, nursery: Supervisor) -> None:
         self._node = node

@@ -94,7 +94,10 @@ INVITES: Feature[InviteHandlers] = Feature(
 PAIRING: Feature[PairHandlers] = Feature(
     "pairing",
     lambda node, _: PairHandlers(node.get(INVITES), node.get(MESH).reach.port),
-    operations=(Operation("pair", "pair", agents="refused"), Operation("pair.nearby", "nearby", agents="refused")),
+    operations=(
+        Operation("machine.pair", "pair", agents="refused"),
+        Operation("machine.pair.nearby", "nearby", agents="refused"),
+    ),
 )
 
 
@@ -111,9 +114,9 @@ MEMBERS: Feature[MemberHandlers] = Feature(
     "the upkeep of members",
     _open_members,
     operations=(
-        Operation("expel.plan", "expel_plan", agents="allowed"),
-        Operation(replies.EXPEL, "expel", agents="refused"),
-        Operation("mesh.renew", "renew", agents="refused"),
+        Operation("machine.remove.plan", "expel_plan", agents="allowed"),
+        Operation(replies.MACHINE_REMOVE, "expel", agents="refused"),
+        Operation("machine.key.renew", "renew", agents="refused"),
         Operation("leave", "leave", agents="refused"),
     ),
 )
@@ -134,10 +137,10 @@ KEY_ROTATION: Feature[KeyRotationHandlers] = Feature(
     "key rotation",
     _open_rotation,
     operations=(
-        Operation("mesh.rotate.plan", "rotate_plan", agents="allowed"),
-        Operation("mesh.rotate", "rotate", agents="refused", command="machine key rotate"),
-        Operation("mesh.approve.plan", "approve_plan", agents="allowed"),
-        Operation("mesh.approve", "approve", agents="refused"),
+        Operation("machine.key.rotate.plan", "rotate_plan", agents="allowed"),
+        Operation("machine.key.rotate", "rotate", agents="refused"),
+        Operation("machine.key.approve.plan", "approve_plan", agents="allowed"),
+        Operation("machine.key.approve", "approve", agents="refused"),
     ),
 )
 
@@ -162,16 +165,16 @@ PROMOTION: Feature[PromoteHandlers] = Feature(
     "promotion",
     _open_promotion,
     operations=(
-        Operation("mesh.promote.plan", "plan", agents="allowed"),
-        Operation(replies.MESH_PROMOTE_DECLINE, "decline", agents="refused", command="machine pair"),
-        Operation("mesh.promote", "promote", agents="refused"),
+        Operation("machine.key.promote.plan", "plan", agents="allowed"),
+        Operation(replies.MACHINE_KEY_PROMOTE_DECLINE, "decline", agents="refused", command="machine pair"),
+        Operation("machine.key.promote", "promote", agents="refused"),
     ),
 )
 UNCLAIMED: Feature[object] = Feature(
     "unclaimed work",
     "node.machines.membership.unclaimed:UnclaimedWork",
     operations=(
-        Operation(replies.TASKS_UNCLAIMED, "listed", agents="refused", command="task list --unclaimed"),
+        Operation(replies.TASK_LIST_UNCLAIMED, "listed", agents="refused", command="task list --unclaimed"),
         Operation(replies.APPLY_INTO, "copy", agents="refused", command="apply --into"),
     ),
     serves={PURPOSE_UNCLAIMED: "serve"},

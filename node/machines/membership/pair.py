@@ -223,7 +223,7 @@ class PairHandlers:
                 with discovery.showing(mine.name):
                     await _send_nearby(call, discovery, lambda: is_alone() and self._is_new(mine))
             await _send_nearby(call, discovery, is_alone)
-        await call.event({"kind": "pair.nearby", "pair.nearby": []})
+        await call.event({"kind": "machine.pair.nearby", "machine.pair.nearby": []})
         return await trio.sleep_forever()
 
     def _is_new(self, mine: Introduction) -> bool:
@@ -423,7 +423,7 @@ async def _send_nearby(call: Call, discovery: Discovery, goes_on: Callable[[], b
         seen = (one for one in discovery.current() if is_instance(one.instance) and one.instance != discovery.instance)
         names = sorted(one.pairing for one in seen if one.pairing)[:SHOWN_MAX]
         if names != sent:
-            await call.event({"kind": "pair.nearby", "pair.nearby": [{"name": name} for name in names]})
+            await call.event({"kind": "machine.pair.nearby", "machine.pair.nearby": [{"name": name} for name in names]})
             sent = names
         await trio.sleep(BROWSE_S)
 

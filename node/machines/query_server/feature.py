@@ -118,6 +118,6 @@ QUERY_SERVER: Feature[ServerProcess] = Feature(NAME, _open, wraps=(replies.CONFI
 SERVER_SETUP: Feature[Any] = Feature(
     "the certificate for outsiders",
     "node.machines.query_server.setup:ServerSetup",
-    operations=(Operation(replies.QUERY_SERVER, "prepare_here", agents="refused", command="share add --outsider"),),
+    operations=(Operation(replies.SHARE_ADD_SERVER, "prepare_here", agents="refused", command="share add --outsider"),),
     prepare=_resume_renewal,
 )

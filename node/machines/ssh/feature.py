@@ -23,9 +23,9 @@ SSH_ROUTES: Feature[SshRoutes] = Feature(
     "links through ssh",
     "node.machines.ssh.routes:SshRoutes",
     operations=(
-        Operation("ssh.add", "add", agents="refused", command="machine connect"),
-        Operation("ssh.remove", "remove", agents="refused", command="machine connect --remove"),
-        Operation("ssh.list", "list_all", agents="allowed"),
+        Operation("machine.connect.ssh", "add", agents="refused", command="machine connect"),
+        Operation("machine.connect.remove", "remove", agents="refused", command="machine connect --remove"),
+        Operation("machine.connect.list", "list_all", agents="allowed"),
     ),
     prepare=_resume,
 )
@@ -35,6 +35,6 @@ PIPES: Feature[PipeHandlers] = Feature(
     operations=(
         Operation("pipe", "link", agents="refused"),
         Operation("pipe.join", "join", agents="refused", command="join"),
-        Operation("pipe.admit", "admit", agents="refused", command="invite"),
+        Operation("invite.admit", "admit", agents="refused", command="invite"),
     ),
 )

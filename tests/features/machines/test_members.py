@@ -39,7 +39,7 @@ def nodes(machines: list[Node]) -> list[Node]:
 def test_after_a_leave_the_inbox_asks_and_the_leaver_keeps_only_its_own(nodes: list[Node]) -> None:
     laptop, mini = nodes
     for node, other in (nodes, nodes[::-1]):
-        operate(node, "trust.change", machine=other.name, sessions="yes")
+        operate(node, "machine.trust.change", machine=other.name, sessions="yes")
         node.run("lesson", "add", f"Count the wombats of {node.name}")
     both = {(f"Count the wombats of {node.name}", "global") for node in nodes}
     until("both have both", lambda: both <= in_use(laptop) & in_use(mini))
@@ -55,7 +55,7 @@ def test_after_a_leave_the_inbox_asks_and_the_leaver_keeps_only_its_own(nodes: l
 
 def test_a_removal_saves_the_lessons_that_go_and_its_advice_brings_them_back(nodes: list[Node]) -> None:
     laptop, mini = nodes
-    operate(laptop, "trust.change", machine="mini", sessions="yes")
+    operate(laptop, "machine.trust.change", machine="mini", sessions="yes")
     mini.run("lesson", "add", "Feed the quokkas", "--language", "rust")
     removed = mini.ask("lesson", "add", "Shave the quokkas")["lesson"]
     feed, shave = ("Feed the quokkas", "language:rust"), ("Shave the quokkas", "global")

@@ -20,7 +20,7 @@ def network(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Network]:
 
 def issued_by(boss: Node, asked: Node) -> list[str]:
     """Name the machines that would go with one that is expelled."""
-    plan = call(find_home(str(asked.home), {}), "expel.plan", {"node": boss.name, "keep": []})
+    plan = call(find_home(str(asked.home), {}), "machine.remove.plan", {"node": boss.name, "keep": []})
     assert isinstance(plan, dict)
     return [row["name"] for row in plan["issued"]]
 

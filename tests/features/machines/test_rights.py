@@ -136,5 +136,5 @@ def test_a_worker_obeys_holds_and_limits_gets_its_lessons_and_reports_prompts_an
 def test_a_promoted_worker_gets_the_group_key(fleet: Fleet, box: Node) -> None:
     ana = fleet.nodes[0]
     session = fleet.session(ana, repository(ana, "later"))
-    operate(ana, "mesh.promote", node="box", fingerprint=ana.peer("box")["fingerprint"])
+    operate(ana, "machine.key.promote", node="box", fingerprint=ana.peer("box")["fingerprint"])
     until("it reads", lambda: any(row["session"] == session.id for row in operate(box, "fleet", all=True)))

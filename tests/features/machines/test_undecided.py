@@ -52,7 +52,7 @@ def test_whole_conversations_need_a_yes(laptop: Node, mini: Node) -> None:
 
 
 def test_damage_to_the_answers_trusts_nobody(laptop: Node, mini: Node) -> None:
-    operate(mini, "trust.change", machine="laptop", untrusted=True)
+    operate(mini, "machine.trust.change", machine="laptop", untrusted=True)
     mini.end()
     (mini.home / "gate/decided.json").write_text("damaged")
     restart(mini)

@@ -100,7 +100,7 @@ def make_world(network: Network) -> World:
         node.facts = node.first_line()
     for name in (PROJECT, "vault"):
         mini.run("share", "index", "build", str(shop), "--project", name)
-    op(mini, "access.grant", project=PROJECT, label="canary-label")
+    op(mini, "share.add.outsider", project=PROJECT, label="canary-label")
     network.pair(laptop, mini)
     network.pair(laptop, desk, "--for", "ben")
     until("all are linked", lambda: mini.sees(desk) and desk.sees(mini))

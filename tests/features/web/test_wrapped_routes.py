@@ -5,7 +5,16 @@ from __future__ import annotations
 from node.app import FEATURES
 
 WITHOUT_ROUTE = {
-    *("config.set", "doctor", "expel", "hive.learn", "lesson.show", "lesson.status", "query.unpublish", "run.watch"),
+    *(
+        "config.set",
+        "doctor",
+        "machine.remove",
+        "hive.learn",
+        "lesson.show",
+        "lesson.status",
+        "share.index.unpublish",
+        "run.watch",
+    ),
     *("share.list", "terminal.attach", "unshare", "wait"),
 }
 ROUTES = {

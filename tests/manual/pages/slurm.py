@@ -26,7 +26,7 @@ def slurm(read: Reader) -> None:
         (mini.programs / name).chmod(0o755)
     laptop, _ = fleet(read)
     read.run("cluster add")
-    until("the laptop knows the cluster", lambda: laptop.ask("cluster.list"))
+    until("the laptop knows the cluster", lambda: laptop.ask("machine.cluster.list"))
     printed = laptop.sh("hivemesh run mini,hpc --split -- printenv HIVEMESH_SHARD")
     assert "mini 1/2 | 1/2" in printed
     assert "hpc 2/2  | 2/2" in printed

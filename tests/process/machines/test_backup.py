@@ -60,7 +60,7 @@ def test_phones_links_tokens_and_invites_are_void_and_what_was_revoked_since_sta
         assert ([visitor.ask("/api/me")[0] for visitor in visitors], len(ask(laptop, "invite.list"))) == ([200] * 3, 1)
         back_up(empty(laptop.home), file)
         ask(laptop, "phone.revoke", device="lost")
-        ask(laptop, "access.revoke", grant=grant["grant"])
+        ask(laptop, "share.remove.outsider", grant=grant["grant"])
         laptop.end()
         names = [
             str(path.relative_to(laptop.home))

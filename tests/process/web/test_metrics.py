@@ -36,7 +36,7 @@ def test_supervisor_metrics_serves_the_counts_of_a_working_fleet_without_any_tex
         Session(mini, project).prompt(command="canary --command")
         task = ask(laptop, "run", node=mini.name, argv=["sh", "-c", "exit 1 # canary"], detach=True)["task"]
         until("the task has failed", lambda: read(laptop)['hivemesh_tasks{side="requested",state="failed"}'])
-        ask(laptop, "retry", task=task)
+        ask(laptop, "task.retry", task=task)
         ask(laptop, "hold.on", project="canary-project", reason="canary reason")
         wanted = {
             'claudectl_tasks_by_state{state="FAILED"}': 2,

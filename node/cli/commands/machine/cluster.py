@@ -49,7 +49,7 @@ def _add(arguments: argparse.Namespace, console: Console) -> int:
         "folder": folder,
     }
     found: Any = console.call(
-        "cluster.add", args, timeout_s=None, on_event=lambda event: console.note(shown(event.get("text")))
+        "machine.cluster.add", args, timeout_s=None, on_event=lambda event: console.note(shown(event.get("text")))
     )
     return console.show(found, _print_added)
 
@@ -67,7 +67,7 @@ def _print_added(console: Console, found: Any) -> None:
 
 
 def _list(arguments: argparse.Namespace, console: Console) -> int:
-    return console.show(console.call("cluster.list"), _print_clusters)
+    return console.show(console.call("machine.cluster.list"), _print_clusters)
 
 
 def _print_clusters(console: Console, found: Any) -> None:
@@ -79,7 +79,7 @@ def _print_clusters(console: Console, found: Any) -> None:
 
 
 def _remove(arguments: argparse.Namespace, console: Console) -> int:
-    found: Any = console.call("cluster.remove", {"name": arguments.name})
+    found: Any = console.call("machine.cluster.remove", {"name": arguments.name})
     return console.show_text(
         found,
         f"removed {found['removed']}; the folders of its ended tasks stay in {shown(found['folder'])} until they "

@@ -162,7 +162,7 @@ def _link(row: replies.Peer) -> str | None:
 def _forget(arguments: argparse.Namespace, console: Console) -> int:
     if bool(arguments.nodes) == arguments.gone:
         raise Usage("machine forget needs machines or --gone", hint="hivemesh machine forget --gone")
-    found: Any = console.call("peers.forget", {"nodes": arguments.nodes, "gone": arguments.gone})
+    found: Any = console.call("machine.forget", {"nodes": arguments.nodes, "gone": arguments.gone})
     return console.show(found, _print_forgotten)
 
 
@@ -177,7 +177,7 @@ def _discover(arguments: argparse.Namespace, console: Console) -> int:
     timeout_s = parse_duration_s(arguments.timeout)
     if timeout_s > DISCOVER_S_MAX:
         raise Usage(f"--timeout is at most {DISCOVER_S_MAX}s", hint="hivemesh machine discover --timeout 10s")
-    found: Any = console.call("discover", {"timeout": arguments.timeout}, timeout_s=timeout_s + ANSWER_S)
+    found: Any = console.call("machine.discover", {"timeout": arguments.timeout}, timeout_s=timeout_s + ANSWER_S)
     return console.show(found, _print_discovered)
 
 
@@ -187,7 +187,7 @@ def _print_discovered(console: Console, found: Any) -> None:
 
 
 def _renew(arguments: argparse.Namespace, console: Console) -> int:
-    found: Any = console.call("mesh.renew", {"node": arguments.node})
+    found: Any = console.call("machine.key.renew", {"node": arguments.node})
     return console.show_line(
         found, f"renewed the certificate of {shown(found['name'])} until {local_time(found['expires_at'])}"
     )
@@ -211,4 +211,4 @@ def _person(row: replies.Peer) -> str:
 
 
 def _mesh_identity(arguments: argparse.Namespace, console: Console) -> int:
-    return console.show(console.call("mesh.identity"), print_fields)
+    return console.show(console.call("machine.key.show"), print_fields)

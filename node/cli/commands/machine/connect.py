@@ -36,10 +36,10 @@ def _connect(arguments: argparse.Namespace, console: Console) -> int:
     if arguments.remove:
         if node is None or address is not None:
             raise Usage("--remove takes a machine and no address", hint="hivemesh machine connect MACHINE --remove")
-        found = console.call("ssh.remove", {"node": node})
+        found = console.call("machine.connect.remove", {"node": node})
         return console.show_line(found, f"removed the route {shown(found['address'])}")
     if node is None:
-        return console.show(console.call("ssh.list"), _print_routes)
+        return console.show(console.call("machine.connect.list"), _print_routes)
     if address is None:
         raise Usage("the address is missing", hint=f"write HOST[:PORT] after the machine, or: {_ADD}")
     if address.startswith(SCHEME):
@@ -49,7 +49,7 @@ def _connect(arguments: argparse.Namespace, console: Console) -> int:
         raise Usage("an address with a user needs ssh:// before it", hint=command)
     else:
         address = _checked(address)
-        found = console.call("connect", {"node": node, "address": address})
+        found = console.call("machine.connect", {"node": node, "address": address})
     return console.show_line(found, f"connected to {shown(found['name'])} at {address}")
 
 
@@ -65,7 +65,7 @@ def _checked(address: str) -> str:
 def add_ssh_route(console: Console, node: str, destination: str) -> Any:
     """Have the node log in to a machine with this terminal's ssh agent, and keep that route."""
     args = {"node": node, "address": str(parse_target(destination)), "agent": console.environ.get("SSH_AUTH_SOCK", "")}
-    return console.call("ssh.add", args, timeout_s=None)
+    return console.call("machine.connect.ssh", args, timeout_s=None)
 
 
 def _print_routes(console: Console, found: Any) -> None:

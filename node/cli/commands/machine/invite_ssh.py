@@ -450,7 +450,9 @@ class RemoteMachine:
                 nonlocal issuer
                 if name != "message":
                     return None
-                issuer = issuer or stack.enter_context(Conversation(home, "pipe.admit", {}, ANSWER_S, sends_later=True))
+                issuer = issuer or stack.enter_context(
+                    Conversation(home, "invite.admit", {}, ANSWER_S, sends_later=True)
+                )
                 try:
                     issuer.send(b64decode(value))
                     return f"{next(issuer.events())[0]['base64']}\n".encode()
@@ -499,7 +501,7 @@ class RemoteMachine:
         is_local = all(address.startswith(("127.", "[::1]")) for address in own["listen"])
         by_ssh = resolve(host, port)
         addresses = [one for one in dict.fromkeys((*by_ssh, *announced)) if dialable(one, loopback=is_local)]
-        connect = partial(self._console.call, "connect.any", {"node": node, "addresses": addresses})
+        connect = partial(self._console.call, "machine.connect.any", {"node": node, "addresses": addresses})
         try:
             reached = str(connect())
         except NodeError:

@@ -29,7 +29,7 @@ def declare_promote(parser: argparse.ArgumentParser) -> None:
 
 
 def _promote(arguments: argparse.Namespace, console: Console) -> int:
-    plan: Any = console.call("mesh.promote.plan", {"node": arguments.node})
+    plan: Any = console.call("machine.key.promote.plan", {"node": arguments.node})
     name = shown(plan["name"])
     if plan.get("already"):
         return console.show_line(plan, f"{name} is already promoted: it can invite, approve, expel and renew")
@@ -48,7 +48,7 @@ def _promote(arguments: argparse.Namespace, console: Console) -> int:
         reason="needs_yes",
         hint="to confirm, answer y or add --yes",
     )
-    found: Any = console.call("mesh.promote", {"node": plan["node"], "fingerprint": plan["fingerprint"]})
+    found: Any = console.call("machine.key.promote", {"node": plan["node"], "fingerprint": plan["fingerprint"]})
     return console.show_line(found, f"promoted {name}")
 
 
@@ -57,7 +57,7 @@ def offer_promotion(console: Console, node: str, *, gave_terminals: bool) -> Non
     if not console.asks_person():
         return
     try:
-        plan: Any = console.call("mesh.promote.plan", {"node": node})
+        plan: Any = console.call("machine.key.promote.plan", {"node": node})
     except MeshError:  # The root key is elsewhere.
         return
     if not plan.get("is_second"):
@@ -74,10 +74,10 @@ def offer_promotion(console: Console, node: str, *, gave_terminals: bool) -> Non
             "A second admin gets your owner key, and could remove this machine."
         )
         if console.ask(f"May {name} add and remove machines too?", default=is_mutual):
-            console.call("mesh.promote", {"node": node, "fingerprint": plan["fingerprint"]})
+            console.call("machine.key.promote", {"node": node, "fingerprint": plan["fingerprint"]})
             console.note(f"promoted {name}")
         else:
-            console.call(replies.MESH_PROMOTE_DECLINE)
+            console.call(replies.MACHINE_KEY_PROMOTE_DECLINE)
             console.note(f"to allow it later: {later}")
     except MeshError as error:
         console.warn(f"warning: {name} was not promoted: {shown(error.message)}; to try again: {later}")

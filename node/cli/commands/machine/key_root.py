@@ -156,7 +156,7 @@ def _apply(arguments: argparse.Namespace, console: Console) -> int:
     if len(text) > FILE_BYTES_MAX:
         raise Usage("this file is not signed by the root key", hint="create one: hivemesh machine key root sign")
     try:
-        found = console.call("mesh.root.apply", {"file": text})
+        found = console.call("machine.key.root.apply", {"file": text})
     except NotRunning:
         found = _apply_here(text, console)
     return console.show_line(found, "applied; this machine passes it on to the other members")

@@ -38,7 +38,7 @@ def _rotate(arguments: argparse.Namespace, console: Console) -> int:
     timeout_s = parse_duration_s(arguments.timeout)
     if timeout_s > TIMEOUT_S_MAX:
         raise Usage("--timeout is at most 1h", hint="hivemesh machine key rotate --timeout 10m")
-    plan: Any = console.call("mesh.rotate.plan")
+    plan: Any = console.call("machine.key.rotate.plan")
     if not console.as_json:
         console.note(f"the present key of {shown(plan['name'])}: {shown(plan['fingerprint'])}")
         if plan["waiting"]:
@@ -53,7 +53,7 @@ def _rotate(arguments: argparse.Namespace, console: Console) -> int:
     show = partial(_show_event, console)
     try:
         found: Any = console.call(
-            "mesh.rotate", {"timeout_s": timeout_s}, timeout_s=timeout_s + ANSWER_S, on_event=show
+            "machine.key.rotate", {"timeout_s": timeout_s}, timeout_s=timeout_s + ANSWER_S, on_event=show
         )
     except KeyboardInterrupt:
         console.note(
@@ -95,7 +95,7 @@ def _show_event(console: Console, event: Mapping[str, object]) -> None:
 
 def _approve(arguments: argparse.Namespace, console: Console) -> int:
     args: dict[str, object] = {"node": arguments.node, "key": arguments.key}
-    plan: Any = console.call("mesh.approve.plan", args)
+    plan: Any = console.call("machine.key.approve.plan", args)
     if not console.as_json:
         console.note(f"{shown(plan['name'])} of {shown(plan['owner'])} requests to replace its key")
         console.note(f"  present  {shown(plan['old_fingerprint'])}")
@@ -109,7 +109,7 @@ def _approve(arguments: argparse.Namespace, console: Console) -> int:
         reason="needs_yes",
         hint="to confirm, answer y or add --yes",
     )
-    return console.show(console.call("mesh.approve", {**args, "key": plan["fingerprint"]}), _print_approved)
+    return console.show(console.call("machine.key.approve", {**args, "key": plan["fingerprint"]}), _print_approved)
 
 
 def _print_approved(console: Console, found: Any) -> None:

@@ -84,7 +84,7 @@ def answer_for(console: Console, about: Mapping[str, str], guest: str, hosts: Ma
         if word == "yes" or (word == "choose" and console.ask(instruct_question(guest, host)))
     ]
     no_on = sorted(hosts.keys() - set(yes_on))
-    console.call("trust.change", {**about, "yes_on": yes_on, "no_on": no_on, "trust": word == "yes"})
+    console.call("machine.trust.change", {**about, "yes_on": yes_on, "no_on": no_on, "trust": word == "yes"})
 
 
 def ask_after_join(console: Console) -> None:
@@ -105,13 +105,13 @@ def ask_after_join(console: Console) -> None:
         for node, guest in guests.items():
             speaks = word == "yes" or (word == "choose" and console.ask(instruct_question(guest, "this machine")))
             words = _answer_about(console, node, speaks=speaks)
-            console.call("trust.change", words | {"untrusted": not speaks and not rights})
+            console.call("machine.trust.change", words | {"untrusted": not speaks and not rights})
         if "runs" not in console.read_settings().stated:  # So that `init` does not ask again.
             console.call("config.set", {"key": "runs", "value": "ask"})
 
 
 def _answer_about(console: Console, node: str, *, speaks: bool) -> dict[str, object]:
-    """Return the arguments of ``trust.change`` for an answer about one machine; a no also ends an earlier naming."""
+    """Return the arguments of ``machine.trust.change`` for one machine; a no also ends an earlier naming."""
     if speaks:
         return {"machine": node, "sessions": "yes"}
     words: dict[str, object] = {"machine": node, "sessions": "no"}
@@ -136,7 +136,7 @@ def overridden_settings(settings: Mapping[str, object], chosen: Sequence[Offered
 
 def end_earlier_rights(console: Console, chosen: Sequence[OfferedRight]) -> None:
     """On a new machine, let a no override the settings from before."""
-    trust: Any = console.call("trust.show")
+    trust: Any = console.call("machine.trust")
     for key, value in overridden_settings(trust["settings"], chosen).items():
         changed: Any = console.call(replies.CONFIG_SET, {"key": key, "value": value})
         if changed["applied"]:
@@ -147,7 +147,7 @@ def end_earlier_rights(console: Console, chosen: Sequence[OfferedRight]) -> None
         gaps: Any = console.call("trust.gaps")
         for node, inherited in gaps.get("inherited", {}).items():
             if "runs" in inherited:  # By a line of the policy, or by that option.
-                console.call("trust.change", {"machine": node, "refused": ["runs"]})
+                console.call("machine.trust.change", {"machine": node, "refused": ["runs"]})
 
 
 def choose(
@@ -184,7 +184,7 @@ def store_answers(
             given.update(_WITH_SESSIONS if "sessions" in given else ())
             words["must_ask"] = "no" if given else None
             words["refused"] = [right for right in inherited if right not in given]
-        console.call("trust.change", words)
+        console.call("machine.trust.change", words)
     except MeshError as error:
         console.warn(f"warning: the earlier rights stay: {shown(error.message)}")
         return False

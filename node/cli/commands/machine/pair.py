@@ -159,7 +159,7 @@ def _run_dialog(console: Console, screen: _Screen) -> object:
 def _converse(console: Console, screen: _Screen) -> object:
     """Show the node's events and send it the typed lines, until the machines are paired."""
     with (
-        stream(console.home, "pair", {}) as conversation,
+        stream(console.home, "machine.pair", {}) as conversation,
         TypedLines(conversation, sys.stdin.fileno(), screen.takes) as typing,
     ):
         try:

@@ -72,12 +72,12 @@ def _plan_removals(console: Console, names: Sequence[str], keep: Sequence[str] =
     machines, removals = known_machines(console), {}
     for name in names:
         args: dict[str, object] = {"node": name, "keep": list(keep)}
-        plan: Any = console.call("expel.plan", args)
+        plan: Any = console.call("machine.remove.plan", args)
         removals[plan["node"]] = _Removal(shown(machine_label(plan, machines)), args, plan)
     for removal in removals.values():
         if len(removals) > 1:
             removal.args |= {"node": removal.plan["node"], "going": list(removals)}
-            removal.plan = console.call("expel.plan", removal.args)
+            removal.plan = console.call("machine.remove.plan", removal.args)
         removal.plan["issued"] = [issued for issued in removal.plan["issued"] if issued["node"] not in removals]
         if not console.as_json:
             _show_plan(console, removal.plan, removal.name)
@@ -113,7 +113,7 @@ def _remove(console: Console, removals: Sequence[_Removal], *, is_list: bool = F
     admins = {member["node"] for member in members if "admin" in member["roles"]}
     results, removed = [], []
     for removal in sorted(removals, key=lambda removal: removal.plan["node"] in admins):
-        results.append(console.call("expel", removal.args))
+        results.append(console.call("machine.remove", removal.args))
         others = [issued for issued in removal.plan["issued"] if not issued["kept"]]
         removed += [removal.plan, *others]
         if not console.as_json:
@@ -149,7 +149,7 @@ def _name_work(console: Console, going: list[str]) -> None:
     if console.as_json:
         return
     with suppress(MeshError):  # The removal is done all the same.
-        found = console.call(replies.TASKS_UNCLAIMED, {"going": going}, timeout_s=None)
+        found = console.call(replies.TASK_LIST_UNCLAIMED, {"going": going}, timeout_s=None)
         if found["tasks"]:
             console.note("work that stays where it ran:")
         for line in unclaimed_lines(found, 10):

@@ -47,7 +47,7 @@ def _as_setting(word: str) -> str:
 
 def _trust(arguments: argparse.Namespace, console: Console) -> int:
     changes = {right: word for right in (*_RIGHTS, "must_ask", "receives") if (word := getattr(arguments, right))}
-    found = console.call("trust.change" if changes else "trust.show", {"machine": arguments.node, **changes})
+    found = console.call("machine.trust.change" if changes else "machine.trust", {"machine": arguments.node, **changes})
     return console.show(found, _print_rights)
 
 

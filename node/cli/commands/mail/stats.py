@@ -27,7 +27,7 @@ def _stats(arguments: argparse.Namespace, console: Console) -> int:
 
     project = None if arguments.project is None else typed_project(arguments.project)
     with stream(
-        console.home, "events", {"since_ms": parse_since_ms(arguments.since, int(1000 * time.time()))}
+        console.home, "self.events", {"since_ms": parse_since_ms(arguments.since, int(1000 * time.time()))}
     ) as conversation:
         pages: Any = (event.get("events", ()) for event, _ in conversation.events())
         found = coordination_stats(

@@ -68,8 +68,8 @@ def _disk(arguments: argparse.Namespace, console: Console) -> int:
         path = os.path.join(working_folder() or "", arguments.delete_file)
         return _delete_file(console, args | {"path": path}, is_dry=arguments.dry_run)
     if arguments.deleted:
-        return console.show(_call(console, "space.deleted", args), _print_deleted)
-    return console.show(_call(console, "space.show", args), _print_stored)
+        return console.show(_call(console, "self.disk.deleted", args), _print_deleted)
+    return console.show(_call(console, "self.disk", args), _print_stored)
 
 
 def _call(console: Console, operation: str, args: dict[str, Any]) -> Any:
@@ -143,7 +143,7 @@ def _going(machine: Any) -> list[Any]:
 
 
 def _free(console: Console, args: dict[str, Any], *, is_dry: bool) -> int:
-    answer = _call(console, "space.free", args)
+    answer = _call(console, "self.disk.free", args)
     [machine] = answer["machines"]
     rows, name = _going(machine), shown(machine["name"])
     if not console.as_json:
@@ -153,7 +153,7 @@ def _free(console: Console, args: dict[str, Any], *, is_dry: bool) -> int:
         only_copies = sum(row["only_copies"] for row in rows)
         loss = f" {only_copies} of them may exist nowhere else." if only_copies else ""
         console.confirm(f"Delete these on {name}?{loss}", "nothing was deleted")
-        answer = _call(console, "space.free", args | {"before_ms": machine["listed_ms"]})
+        answer = _call(console, "self.disk.free", args | {"before_ms": machine["listed_ms"]})
     console.show(answer | {"dry_run": is_dry}, _print_freed, args["machine"])
     has_failed = any(row["stays"] in ("in_use", "failed") for row in answer["machines"][0]["stored"])
     return 1 if has_failed and not is_dry else 0
@@ -186,7 +186,7 @@ def _command(machine: str | None) -> str:
 
 
 def _delete_file(console: Console, args: dict[str, Any], *, is_dry: bool) -> int:
-    answer = _call(console, "space.delete_file", args)
+    answer = _call(console, "self.disk.delete_file", args)
     machines = [machine for machine in answer["machines"] if _going(machine)]
     for machine in [] if console.as_json else machines:
         console.line(f"{shown(machine['name'])}:")
@@ -203,7 +203,7 @@ def _delete_file(console: Console, args: dict[str, Any], *, is_dry: bool) -> int
             f"Delete {shown(answer['file'])} from these copies{caches}? Undo cannot bring it back.",
             "nothing was deleted",
         )
-        answer = _call(console, "space.delete_file", args | {"confirmed": True})
+        answer = _call(console, "self.disk.delete_file", args | {"confirmed": True})
     return console.show(answer | {"dry_run": is_dry}, _print_remains)
 
 

@@ -97,7 +97,7 @@ def _fits(name: str, wanted: str | None) -> bool:
 def _pages(console: Console, since: str | None, arguments: argparse.Namespace) -> Iterator[list[Mapping[str, Any]]]:
     now_ms = int(1000 * time.time())
     args = {"since_ms": now_ms if since is None else parse_since_ms(since, now_ms), "follow": arguments.follow}
-    with stream(console.home, "events", args) as conversation:
+    with stream(console.home, "self.events", args) as conversation:
         for event, _ in conversation.events():
             rows: Any = event.get("events", ())
             yield [row for row in rows if _fits(row["event"], arguments.event)]

@@ -167,7 +167,7 @@ def _grant(arguments: argparse.Namespace, console: Console) -> int:
         name_indexed(console, project)
         name_left_out(console, project)
         offer_linked(console, project, may_ask=False)
-    return _issue(console, "access.grant", given)
+    return _issue(console, "share.add.outsider", given)
 
 
 def _grant_via(arguments: argparse.Namespace, console: Console, project: str, given: dict[str, Any]) -> int:
@@ -182,7 +182,7 @@ def _grant_via(arguments: argparse.Namespace, console: Console, project: str, gi
     with serve_via(console, project, arguments.via, url=arguments.url, self_signed=arguments.self_signed):
         if _is_at_terminal(console):
             _offer_owner_scope(console, given)
-        return _issue(console, "access.grant", given, wants_link=True)
+        return _issue(console, "share.add.outsider", given, wants_link=True)
 
 
 def _offer_owner_scope(console: Console, given: dict[str, Any]) -> None:
@@ -205,7 +205,7 @@ def _is_at_terminal(console: Console) -> bool:
 def _rotate(arguments: argparse.Namespace, console: Console) -> int:
     return _issue(
         console,
-        "access.rotate",
+        "share.rotate",
         {"grant": grant_name(console, arguments.grant), "overlap": arguments.overlap, "url": arguments.url},
     )
 

@@ -102,7 +102,7 @@ def remove_via(console: Console, project: str, via: str) -> int:
         links.warn()
         console.confirm(f"End {counted(len(links.active), 'link')} permanently?", "no link was ended")
     revoked = [_revoke_one(console, base32(link.grant)) for link in links.active]
-    found: Any = console.call("query.unpublish", {"project": links.project})
+    found: Any = console.call("share.index.unpublish", {"project": links.project})
     console.note(f"ended {counted(len(revoked), 'link')}")
     console.show(found | {"revoked": revoked}, print_unpublished)
     return int(bool(found["problem"]))
@@ -132,7 +132,7 @@ def _remove_if_agreed(console: Console, leftover: Leftover) -> bool:
         return False
     try:
         if leftover.project:
-            print_unpublished(console, console.call("query.unpublish", {"project": leftover.project}))
+            print_unpublished(console, console.call("share.index.unpublish", {"project": leftover.project}))
         else:
             console.call(replies.CONFIG_SET, {"key": "query.serve", "value": "off"})
             console.note("the port is closed")
@@ -153,7 +153,7 @@ def _revoke_project(console: Console, links: ProjectLinks) -> None:
 
 def _revoke_one(console: Console, name: str) -> Any:
     try:
-        return console.call("access.revoke", {"grant": name})
+        return console.call("share.remove.outsider", {"grant": name})
     except NotRunning:
         if not has_grants(console):
             raise

@@ -32,7 +32,7 @@ def serve_via(console: Console, project: str, via: str, *, url: str | None, self
 
     def on_host(step: str, **arguments: object) -> replies.ServerPlan:
         given = {"project": project, "node": via, "step": step, **arguments}
-        return console.call(replies.QUERY_HOST_SERVER, given, timeout_s=None)
+        return console.call(replies.SHARE_ADD_HOST_SERVER, given, timeout_s=None)
 
     plan = on_host("plan")
     published = publication_of(console, project)
@@ -56,7 +56,7 @@ def serve_via(console: Console, project: str, via: str, *, url: str | None, self
         is_ordered = offer_certificate(console, plan, place.host, partial(on_host, "order", host=place.host))
     try:
         given = {"project": project, "node": via, "accept": True}
-        found: Any = console.call("query.publish", given, timeout_s=None)
+        found: Any = console.call("share.index.publish", given, timeout_s=None)
         warn_old_tokens(console, found)
         if place is not None:
             plan = on_host("open", host=place.host, port=place.port, is_ordered=is_ordered)
@@ -103,7 +103,7 @@ def _agree(console: Console, project: str, plan: replies.ServerPlan, url: str | 
 
 def _withdraw(console: Console, project: str) -> None:
     try:
-        found: Any = console.call("query.unpublish", {"project": project})
+        found: Any = console.call("share.index.unpublish", {"project": project})
     except MeshError:
         console.warn(f"warning: {project} is still published; to end that: hivemesh share index unpublish {project}")
         return

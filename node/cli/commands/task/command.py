@@ -53,7 +53,7 @@ def _tasks(arguments: argparse.Namespace, console: Console) -> int:
     if arguments.unclaimed:
         if arguments.watch or filters_of(arguments):
             raise Usage("--unclaimed takes no filter, and no --watch")
-        found = console.call(replies.TASKS_UNCLAIMED, timeout_s=None)
+        found = console.call(replies.TASK_LIST_UNCLAIMED, timeout_s=None)
         return console.show_line(found, "\n".join(unclaimed_lines(found)) or "no work is unclaimed")
     args = {"all": arguments.all} | ({"terminals": True} if arguments.terminals else {})
     is_table = not console.as_json and (console.on_terminal or not arguments.watch)
@@ -140,7 +140,7 @@ def _print_cancelled(console: Console, found: replies.Task | replies.KilledTermi
 
 def _retry(arguments: argparse.Namespace, console: Console) -> int:
     def retry(id_: str) -> replies.Task:
-        return console.call(replies.RETRY, {"task": id_} | variables_of(id_, console))
+        return console.call(replies.TASK_RETRY, {"task": id_} | variables_of(id_, console))
 
     def retry_named(named: str) -> int:
         return console.show(with_any_name(console, "task retry", named, retry), _print_retried)

@@ -32,14 +32,14 @@ def _prepare(node: Node, nursery: Supervisor) -> None:
         """Unpublish first, because a removed machine can no longer be told."""
         ended = []
         if any(one.state != "hosted" for one in node.get(MESH).grants.publications().values()):
-            plan: Any = await node.handlers["expel.plan"](call)
+            plan: Any = await node.handlers["machine.remove.plan"](call)
             leaving = {plan["node"], *(one["node"] for one in plan["issued"] if not one["kept"])}
             ended = await (await node.load(INDEX_SOURCE)).unpublish_from(leaving)
         found = await remove(call)
         return found | {"unpublished": ended}
 
-    node.wrap(replies.QUERY_UNPUBLISH, unpublish)
-    node.wrap(replies.EXPEL, expel)
+    node.wrap(replies.SHARE_INDEX_UNPUBLISH, unpublish)
+    node.wrap(replies.MACHINE_REMOVE, expel)
     if not IS_TRIAL:
         for is_host in {one.state == "hosted" for one in node.get(MESH).grants.publications().values()}:
             node.load_soon(INDEX_HOST if is_host else INDEX_SOURCE)
@@ -48,17 +48,17 @@ def _prepare(node: Node, nursery: Supervisor) -> None:
 INDEX_HOST: Feature[Host] = Feature(
     "hosted indexes",
     "node.machines.access.publishing.host:Host",
-    operations=(Operation("query.accept", "accept", agents="refused"),),
+    operations=(Operation("share.index.accept", "accept", agents="refused"),),
     serves={PURPOSE_PUBLISH: "answer"},
 )
 INDEX_SOURCE: Feature[Source] = Feature(
     "published indexes",
     "node.machines.access.publishing.source:Source",
     operations=(
-        Operation("query.publish", "publish", agents="refused"),
-        Operation(replies.QUERY_HOST_SERVER, "host_server", agents="refused", command="share add --outsider"),
-        Operation(replies.QUERY_UNPUBLISH, "unpublish", agents="refused"),
+        Operation("share.index.publish", "publish", agents="refused"),
+        Operation(replies.SHARE_ADD_HOST_SERVER, "host_server", agents="refused", command="share add --outsider"),
+        Operation(replies.SHARE_INDEX_UNPUBLISH, "unpublish", agents="refused"),
     ),
     prepare=_prepare,
-    wraps=(replies.QUERY_UNPUBLISH, replies.EXPEL),
+    wraps=(replies.SHARE_INDEX_UNPUBLISH, replies.MACHINE_REMOVE),
 )

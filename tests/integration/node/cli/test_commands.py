@@ -433,8 +433,8 @@ def test_words_become_the_arguments_the_node_checks(tmp_path, monkeypatch):
     monkeypatch.chdir(tmp_path)
     with FakeDaemon(find_home(str(tmp_path), {}), MANY) as daemon:
         for words, verb, args in [
-            ("machine connect mini ::1", "connect", {"node": "mini", "address": "[::1]:9847"}),
-            ("machine connect mini h:1", "connect", {"node": "mini", "address": "h:1"}),
+            ("machine connect mini ::1", "machine.connect", {"node": "mini", "address": "[::1]:9847"}),
+            ("machine connect mini h:1", "machine.connect", {"node": "mini", "address": "h:1"}),
             (
                 "invite",
                 "invite",
@@ -466,7 +466,7 @@ def test_words_become_the_arguments_the_node_checks(tmp_path, monkeypatch):
             ("logs aaaa --since 5 -f", "logs", {"task": "aaaabbbbcccc", "since": 5, "follow": True, **notes}),
             (
                 "share add --outsider p --scope query --expires 2d --label l --rate 3 --per-day 9",
-                "access.grant",
+                "share.add.outsider",
                 {
                     "project": "p",
                     "scopes": ["query"],

@@ -121,17 +121,17 @@ ROUTES: dict[str, dict[str, object] | Apart] = {
 OPERATIONS: dict[str, dict[str, object] | Apart] = {
     **_rows(
         """
-        access.list apply apply.artifacts cancel claim.free claim.keeper claim.list cluster.list config.get diff
-        diff.text doctor events expel.plan fleet hive.lessons hold.status inbox inbox.hooks input invite.list
-        invite.state job.cancel job.diff job.follow job.idle job.list job.models job.pr.list job.profile.reject
-        job.profile.show job.show job.stats lesson.list.prompt lesson.share.people lesson.show lesson.status
-        lesson.status.counts logs mail.ack mail.read mail.sent mail.show mail.subscribe mail.take mesh.approve.plan
-        mesh.identity mesh.promote.plan mesh.rotate.plan mesh.show metrics output.wait peers projects retry role.agents
-        role.free role.list role.show role.suggest rule.list.accepted rule.log rule.mode.show rule.suggest.new
-        rule.suggest.project rule.test rule.test.lessons rules.machines run.follow run.machines run.names
-        session.changes session.context session.conversation session.diff session.recent session.show session.turns
-        session.wait share.list space.show spend ssh.list status task tasks terminal.kill terminal.remove
-        terminal.screen terminal.worktrees topology trust.show wait work.task workers
+        access.list apply apply.artifacts cancel claim.free claim.keeper claim.list config.get diff diff.text doctor
+        fleet hive.lessons hold.status inbox inbox.hooks input invite.list invite.state job.cancel job.diff job.follow
+        job.idle job.list job.models job.pr.list job.profile.reject job.profile.show job.show job.stats
+        lesson.list.prompt lesson.share.people lesson.show lesson.status lesson.status.counts logs machine.cluster.list
+        machine.connect.list machine.key.approve.plan machine.key.promote.plan machine.key.rotate.plan machine.key.show
+        machine.remove.plan machine.trust mail.ack mail.read mail.sent mail.show mail.subscribe mail.take mesh.show
+        metrics output.wait peers projects role.agents role.free role.list role.show role.suggest rule.list.accepted
+        rule.log rule.mode.show rule.suggest.new rule.suggest.project rule.test rule.test.lessons rules.machines
+        run.follow run.machines run.names self.disk self.events session.changes session.context session.conversation
+        session.diff session.recent session.show session.turns session.wait share.list spend status task task.retry
+        tasks terminal.kill terminal.remove terminal.screen terminal.worktrees topology wait work.task workers
         """
     ),
     # An agent's own hook checks the commands that it gives to these.
@@ -170,6 +170,6 @@ LINK_OPERATIONS: dict[str, tuple[dict[str, str], set[str]]] = {
 """Each operation of the outsiders' server, with its arguments and the links that get more than the usual 404."""
 
 NOT_CALLED = {
-    "discover": "It takes no text, and would send to the network of the machine that runs the tests.",
+    "machine.discover": "It takes no text, and would send to the network of the machine that runs the tests.",
     "job.profile.detect": "It takes no text, and its agent gets a fixed prompt.",
 }

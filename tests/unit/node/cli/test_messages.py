@@ -28,7 +28,7 @@ CASES = [
     ),
     (
         "machine remove boss",
-        {"expel.plan": {**MANY["expel.plan"], "name": "boss", "issued": ISSUED}},
+        {"machine.remove.plan": {**MANY["machine.remove.plan"], "name": "boss", "issued": ISSUED}},
         "hivemesh machine remove boss --keep tower --keep old --keep attic\n",
     ),
     (

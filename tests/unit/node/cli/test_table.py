@@ -128,7 +128,7 @@ def fleet_home(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Path]:
             "created_at": "2026-01-01T00:00:00.000Z",
             "members": [{**peer, "expires_at": "2027-01-01T00:00:00.000Z"}],
         },
-        "discover": [
+        "machine.discover": [
             {
                 "instance": "2fpsxm2xaaaabbbbccccdddd",
                 "addresses": ["10.0.0.17", "fd7a:115c:a1e0::17"],

@@ -16,7 +16,7 @@ FLEET = {
     "trust.gaps": {"undecided": {"aaaa": "mini", "bbbb": "theirs"}},
     "status": {"runs": "ask", "sandbox": "none"},
     "config.set": {},
-    "trust.change": {},
+    "machine.trust.change": {},
 }
 
 
@@ -83,4 +83,4 @@ def test_a_new_machine_gives_the_right_only_to_those_that_got_a_yes(user: User):
     for typed, word in (("n\n", "no"), ("y\n", "yes")):
         with user.console(FLEET, types=typed) as (console, ran):
             right_questions.settle_speakers(console, chooses=True)
-        assert ran.calls[-1] == ("trust.change", {"machine": "aaaa", "sessions": word})
+        assert ran.calls[-1] == ("machine.trust.change", {"machine": "aaaa", "sessions": word})

@@ -55,4 +55,4 @@ def test_a_clock_that_is_right_again_need_not_be_set():
 async def test_no_nodes_are_listed_while_discovery_is_off():
     handlers: Any = SimpleNamespace(discovery=None)
     with refused("off"):
-        await MachineHandlers.discover(handlers, Call("discover", {}))
+        await MachineHandlers.discover(handlers, Call("machine.discover", {}))

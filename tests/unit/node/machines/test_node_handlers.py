@@ -20,7 +20,7 @@ async def test_an_agent_gets_the_events_of_its_own_project_only(fleet: Fleet) ->
 
     node, pages = fleet.open(), []
     node.journal = SimpleNamespace(read=read)
-    asked = Call("events", {"since_ms": 0}, agent=replace(AGENT, project="shop"), on_event=pages.append)
+    asked = Call("self.events", {"since_ms": 0}, agent=replace(AGENT, project="shop"), on_event=pages.append)
     await NodeHandlers(node, node.live).events(asked)
     assert [row["project"] for row in pages[0]["events"]] == ["shop"]
 

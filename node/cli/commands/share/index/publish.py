@@ -23,7 +23,7 @@ def add_to(inner: argparse._SubParsersAction[argparse.ArgumentParser]) -> None:
 
 def _publish(arguments: argparse.Namespace, console: Console) -> int:
     given = {"project": arguments.project, "node": arguments.to}
-    return console.show(console.call("query.publish", given, timeout_s=None), _print_published)
+    return console.show(console.call("share.index.publish", given, timeout_s=None), _print_published)
 
 
 def _print_published(console: Console, found: Any) -> None:
@@ -50,7 +50,7 @@ def warn_old_tokens(console: Console, published: Any) -> None:
 
 def _accept(arguments: argparse.Namespace, console: Console) -> int:
     given = {"project": arguments.project, "node": arguments.source}
-    console.show(console.call("query.accept", given), _print_accepted)
+    console.show(console.call("share.index.accept", given), _print_accepted)
     if console.on_terminal and console.asks_person():
         from node.cli.commands.share.index.start_server import offer_server
 
@@ -68,7 +68,7 @@ def _print_accepted(console: Console, found: Any) -> None:
 
 
 def _unpublish(arguments: argparse.Namespace, console: Console) -> int:
-    found: Any = console.call("query.unpublish", {"project": arguments.project})
+    found: Any = console.call("share.index.unpublish", {"project": arguments.project})
     return console.show(found, print_unpublished) or int(bool(found["problem"]))
 
 

@@ -148,8 +148,8 @@ def _choose_certificate(console: Console, place: Place, settings: Settings, *, s
     # --yes has never contacted an authority here.
     if not console.asks_person():
         return None if settings.query_host == place.host else without
-    plan = console.call(replies.QUERY_SERVER, timeout_s=None)
-    order = partial(console.call, replies.QUERY_SERVER, {"order": place.host}, timeout_s=None)
+    plan = console.call(replies.SHARE_ADD_SERVER, timeout_s=None)
+    order = partial(console.call, replies.SHARE_ADD_SERVER, {"order": place.host}, timeout_s=None)
     return ordered if offer_certificate(console, plan, place.host, order) else without
 
 

@@ -27,7 +27,7 @@ def offer_terms(console: Console, project: str) -> None:
         return
     writers = []
     with suppress(MeshError):  # The node refuses agents, and the index is built all the same.
-        writers = console.call(replies.QUERY_TERMS)["writers"]
+        writers = console.call(replies.SHARE_INDEX_BUILD_TERMS)["writers"]
     if writers and (batches := _missing(files)) and not _ask(console, project, writers[0], batches):
         write_json(files.terms, [], durable=True)
         console.note("to add them later: hivemesh share index build --terms")
@@ -40,7 +40,7 @@ def add_terms(console: Console, project: str, name: str) -> None:
         Refused: There is no such writer, or the answer was no.
         NotRunning: No node runs.
     """
-    writers = [one for one in console.call(replies.QUERY_TERMS)["writers"] if name in ("", one["name"])]
+    writers = [one for one in console.call(replies.SHARE_INDEX_BUILD_TERMS)["writers"] if name in ("", one["name"])]
     if not writers:
         raise Refused(
             "no such agent or local model is set up here, so the index has no new search terms",
@@ -73,6 +73,6 @@ def _ask(console: Console, project: str, writer: replies.TermsWriter, batches: l
     console.warn(f"Written by: {shown(writer['title'])}. It costs {cost}.")
     if not console.ask("Let it write search terms?"):
         return False
-    console.call(replies.QUERY_TERMS, {"project": project, "provider": writer["provider"]})
+    console.call(replies.SHARE_INDEX_BUILD_TERMS, {"project": project, "provider": writer["provider"]})
     console.note(f"the node adds them in the background; to see how far it is: hivemesh share index status {project}")
     return True

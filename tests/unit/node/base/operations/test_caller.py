@@ -105,8 +105,8 @@ def test_agents_and_tasks_are_refused_with_a_reason(marks, who):
 @pytest.mark.parametrize(
     ("verb", "typed"),
     [
-        ("mesh.rotate", "machine key rotate"),
-        ("mesh.root.apply", "machine key root apply"),
+        ("machine.key.rotate", "machine key rotate"),
+        ("machine.key.root.apply", "machine key root apply"),
         ("join.open", "join"),
         ("doctor.accept_restore", "doctor --accept-restore"),
     ],
@@ -197,12 +197,12 @@ def test_privileged_operations_are_refused_and_the_others_are_told_the_agent(tmp
     assert {
         "invite",
         "answer",
-        "access.grant",
-        "access.revoke",
+        "share.add.outsider",
+        "share.remove.outsider",
         "config.set",
-        "connect",
-        "ssh.add",
-        "ssh.remove",
+        "machine.connect",
+        "machine.connect.ssh",
+        "machine.connect.remove",
         "pipe",
         "join",
         "lesson.remove",

@@ -31,7 +31,7 @@ UPDATED = {
 }
 PROFILE = {"unproved": ["make"], "digest": "d1", "keys": [], "in_use": False, "left_out": [], "tried": []}
 PROFILE |= {"state": "proposed"}
-LOSSES = {"space.losses": {"count": 1, "bytes": 9}}
+LOSSES = {"config.set.losses": {"count": 1, "bytes": 9}}
 RESULTS = [{"id": "agent", "kind": "result"}, {"id": "run", "kind": "result", "is_run": True}]
 MESSAGE = {"project": "shop", "by": "agent", "name": "mini", "text": "Skip the tests"}
 

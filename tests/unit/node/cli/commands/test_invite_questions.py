@@ -20,7 +20,7 @@ STOP = OurFault("the node ends the command here")
     ("typed", "people"), [("\n", [None]), ("ben\n", ["ben"]), ("n\n\nben\n", ["ben"]), ("n\n\n", []), ("", [])]
 )
 def test_an_invite_is_for_an_own_machine_only_if_the_person_says_so(cli: Dialogue, typed: str, people: Any) -> None:
-    cli.replies |= {"mesh.identity": {"owner": "ana"}, "invite": STOP}
+    cli.replies |= {"machine.key.show": {"owner": "ana"}, "invite": STOP}
     cli.run("invite", typed=typed)
     assert [terms.get("for") for terms in cli.sent("invite")] == people
 

@@ -221,7 +221,7 @@ async def test_the_hosts_that_leave_stop_serving_before_a_machine_is_removed(fle
 
         network.join(machine.node).take = take
     issued = [{"node": base32(machines[name].node), "kept": name == "kept"} for name in ("invited", "kept")]
-    node.handlers = {"expel.plan": returning({"node": base32(machines["removed"].node), "issued": issued})}
+    node.handlers = {"machine.remove.plan": returning({"node": base32(machines["removed"].node), "issued": issued})}
     node.channels = network.join(fleet.founder.node)
     node.load, node.load_soon = returning(Source(node, IDLE)), lambda _: None
     node.wrap = wrappers.__setitem__
@@ -230,7 +230,7 @@ async def test_the_hosts_that_leave_stop_serving_before_a_machine_is_removed(fle
     async def remove(_: object) -> dict[str, Any]:
         return {"served": [project for one in hosts.values() for project in one.grants.publications()]}
 
-    assert (await wrappers[replies.EXPEL](remove, call()))["served"] == ["kept"]
+    assert (await wrappers[replies.MACHINE_REMOVE](remove, call()))["served"] == ["kept"]
 
 
 async def test_a_hosts_refusal_keeps_its_reason_and_says_how_to_agree(fleet: Fleet, nursery) -> None:

@@ -161,7 +161,7 @@ async def test_grants_that_a_backup_lacks_are_lost_and_can_be_revoked(tmp_path: 
             {"before": ("active", None), "after": ("lost", None)},
             [warning],
         )
-        await access.revoke(Call("access.revoke", {"grant": "after"}))
+        await access.revoke(Call("share.remove.outsider", {"grant": "after"}))
         assert await states(access) == {"before": ("active", None), "after": ("revoked", None)}
         assert access.warnings() == []
         await until(lambda: far._revoked() and len(two.replica.entries(GRANT)) == 2)

@@ -105,7 +105,7 @@ async def test_an_agent_sees_no_project_and_nobody_asks_another_persons_machine(
     fleet.machine("bens", owner=fleet.ben)
     space, _ = space_of(fleet.open(), [Item("copy", COPIES, "secret", 1, 10, ONLY_COPY)])
     assert "secret" in str(await space.show(call()))
-    assert "secret" not in str(await space.show(Call("space.show", {}, agent=AGENT)))
+    assert "secret" not in str(await space.show(Call("self.disk", {}, agent=AGENT)))
     with refused("other_person"):
         await space.show(call(machine="bens"))
 

@@ -44,7 +44,7 @@ class Site:
         self.handlers = ClusterHandlers(node, None)
 
     async def add(self, name: str = "hpc", **args: object) -> None:
-        await self.handlers.add(call("cluster.add", name=name, **{"folder": str(self.shared), **args}))
+        await self.handlers.add(call("machine.cluster.add", name=name, **{"folder": str(self.shared), **args}))
 
     async def time_limit_s(self) -> None:
         return None
@@ -110,7 +110,7 @@ async def test_a_cluster_with_an_unfinished_task_is_neither_replaced_nor_removed
     with refused("busy"):
         await site.add(partition="second")
     with refused("busy"):
-        await site.handlers.remove(call("cluster.remove", name="hpc"))
+        await site.handlers.remove(call("machine.cluster.remove", name="hpc"))
     assert site.table.named["hpc"].partition == "first"
 
 

@@ -123,7 +123,7 @@ async def test_an_agent_sees_only_its_projects_tasks_and_acts_under_its_own_name
         for handler in (desk.handlers.task, desk.handlers.logs, desk.handlers.cancel, desk.handlers.retry):
             with refused("agent_caller"):
                 await handler(call("task", agent, task=other.text_id))
-        await desk.handlers.retry(call("retry", agent, task=own.text_id))
+        await desk.handlers.retry(call("task.retry", agent, task=own.text_id))
         started = await desk.handlers.run(call("run", agent, node="mini", argv=["true"], detach=True))
         assert [desk.tasks.task(id_).agent_depth for id_ in (own.text_id, started["task"])] == [1, 1]
         persons = await desk.add(spec={"project": "shop", "kind": KIND_INPUT})

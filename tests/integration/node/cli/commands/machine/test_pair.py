@@ -62,7 +62,7 @@ async def right_in_the_end(call) -> object:
 
 def test_a_script_on_a_terminal_gets_the_same_dialogue(tmp_path):
     with (
-        FakeDaemon(find_home(str(tmp_path), {}), {"pair": right_in_the_end}),
+        FakeDaemon(find_home(str(tmp_path), {}), {"machine.pair": right_in_the_end}),
         Terminal([*PROGRAM, "machine", "pair", "--yes"], environ_of(tmp_path)) as screen,
     ):
         screen.until("digits that studio shows: ")
@@ -87,7 +87,7 @@ def test_a_person_is_not_asked_about_the_only_machine_unless_it_has_a_warning(tm
         raise Unreachable("got nothing")
 
     with (
-        FakeDaemon(find_home(str(tmp_path), {}), {"pair": pair, "status": {"sandbox": "none"}}),
+        FakeDaemon(find_home(str(tmp_path), {}), {"machine.pair": pair, "status": {"sandbox": "none"}}),
         terminal(tmp_path) as screen,
     ):
         assert screen.end() == 4
@@ -105,7 +105,7 @@ def test_two_machines_are_chosen_by_number_and_a_borrowed_name_is_marked(tmp_pat
         raise Unreachable("stud did not begin within two minutes", hint="run `hivemesh machine pair` on both machines")
 
     with (
-        FakeDaemon(find_home(str(tmp_path), {}), {"pair": pair, "status": {"sandbox": "none"}}),
+        FakeDaemon(find_home(str(tmp_path), {}), {"machine.pair": pair, "status": {"sandbox": "none"}}),
         terminal(tmp_path) as screen,
     ):
         screen.until("Its number: ")
@@ -126,7 +126,7 @@ def test_ctrl_c_and_the_end_of_what_is_typed_give_it_up(tmp_path):
         raise Refused(f"given up: {word}", reason="given_up")
 
     with (
-        FakeDaemon(find_home(str(tmp_path), {}), {"pair": pair, "status": {"sandbox": "none"}}) as daemon,
+        FakeDaemon(find_home(str(tmp_path), {}), {"machine.pair": pair, "status": {"sandbox": "none"}}) as daemon,
         terminal(tmp_path) as screen,
     ):
         screen.until("Enter for 1")
@@ -136,7 +136,7 @@ def test_ctrl_c_and_the_end_of_what_is_typed_give_it_up(tmp_path):
         ran = call_process(tmp_path, "--json", "machine", "pair", stdin="")
         assert ran.code == 5
         assert json.loads(ran.out.splitlines()[-1])["error"]["message"] == "given up: end"
-    assert daemon.cancelled == ["pair"]
+    assert daemon.cancelled == ["machine.pair"]
 
 
 @pytest.mark.parametrize("role", ["issuer", "joiner"])
@@ -148,7 +148,7 @@ def test_a_script_gets_objects_and_answers_on_stdin(tmp_path, role):
         assert await call.signals.receive() == "digits 654321"
         return JOINED | {"role": role}
 
-    with FakeDaemon(find_home(str(tmp_path), {}), {"pair": pair}):
+    with FakeDaemon(find_home(str(tmp_path), {}), {"machine.pair": pair}):
         ran = call_process(tmp_path, "--json", "machine", "pair", stdin="1\n654321\n")
     assert ran.code == 0, ran
     assert [json.loads(line).get("kind") for line in ran.out.splitlines()] == ["found", "digits", None]
@@ -166,7 +166,7 @@ def test_the_full_screen_gets_the_hint_of_a_failure(tmp_path, monkeypatch):
     async def pair(call) -> object:
         raise Refused("3 pairings failed", reason="limit", hint="wait 10 minutes")
 
-    script = {"pair": pair, "status": {"sandbox": "none"}}
+    script = {"machine.pair": pair, "status": {"sandbox": "none"}}
     with FakeDaemon(find_home(str(tmp_path), {}), script), open(os.devnull) as nothing:
         monkeypatch.setattr("sys.stdin", nothing)
         assert pair_with_rights(Console(str(tmp_path), {}), "") == "Not paired: 3 pairings failed; wait 10 minutes"

@@ -44,9 +44,9 @@ STOP = OurFault("the node ends the command here")
 
 @pytest.fixture
 def node(cli: Dialogue) -> Dialogue:
-    for operation in ("mesh.promote", "mesh.rotate", "mesh.approve", "expel"):
+    for operation in ("machine.key.promote", "machine.key.rotate", "machine.key.approve", "machine.remove"):
         cli.replies |= {f"{operation}.plan": PLAN, operation: STOP}
-    cli.replies |= {"status": STATUS, "leave": STOP, "terminal.close_all": [], "tasks.unclaimed": STOP}
+    cli.replies |= {"status": STATUS, "leave": STOP, "terminal.close_all": [], "task.list.unclaimed": STOP}
     cli.replies["mesh.show"] = {"members": []}
     return cli
 
@@ -54,10 +54,10 @@ def node(cli: Dialogue) -> Dialogue:
 @pytest.mark.parametrize(
     ("line", "operation", "expected"),
     [
-        ("key promote mini", "mesh.promote", {"node": "mini1", "fingerprint": "shown"}),
-        ("key approve mini", "mesh.approve", {"node": "mini", "key": "shown"}),
-        ("key rotate", "mesh.rotate", {"timeout_s": 600}),
-        ("remove mini", "expel", {"node": "mini", "keep": ["none"]}),
+        ("key promote mini", "machine.key.promote", {"node": "mini1", "fingerprint": "shown"}),
+        ("key approve mini", "machine.key.approve", {"node": "mini", "key": "shown"}),
+        ("key rotate", "machine.key.rotate", {"timeout_s": 600}),
+        ("remove mini", "machine.remove", {"node": "mini", "keep": ["none"]}),
         ("leave", "leave", {"yes": False}),
     ],
 )
@@ -69,21 +69,21 @@ def test_only_a_yes_reaches_the_node(node: Dialogue, line: str, operation: str, 
 
 
 def test_nobody_is_removed_along_with_an_admin_without_a_word_about_it(node: Dialogue) -> None:
-    node.replies["expel.plan"] = PLAN | {"issued": [ISSUED]}
+    node.replies["machine.remove.plan"] = PLAN | {"issued": [ISSUED]}
     assert node.run("machine", "remove", "mini", "--yes").code == 5
     assert "answer y or n" in node.run("machine", "remove", "mini").err
-    assert node.sent("expel") == []
+    assert node.sent("machine.remove") == []
     node.run("machine", "remove", "mini", typed="y\ny\n")
-    assert node.sent("expel") == [{"node": "mini", "keep": ["tower1"]}]
+    assert node.sent("machine.remove") == [{"node": "mini", "keep": ["tower1"]}]
 
 
 def test_a_machine_that_only_the_removal_of_two_admins_ends_is_asked_about(node: Dialogue) -> None:
     def plan(args: Any) -> Any:
         return PLAN | {"node": args["node"], "issued": [ISSUED] if args.get("going") == ["one", "two"] else []}
 
-    node.replies["expel.plan"] = plan
+    node.replies["machine.remove.plan"] = plan
     assert "tower would be removed" in node.run("machine", "remove", "one", "two", "--yes").err
-    assert node.sent("expel") == []
+    assert node.sent("machine.remove") == []
 
 
 def test_the_flag_yes_and_enter_neither_promote_a_new_machine_nor_remove_its_namesake(node: Dialogue) -> None:
@@ -92,9 +92,9 @@ def test_the_flag_yes_and_enter_neither_promote_a_new_machine_nor_remove_its_nam
     for yes in (True, False):
         key_promote.offer_promotion(node.console("\n", yes=yes), "mini1", gave_terminals=False)
         remove_leave.offer_removal(node.console("\n", yes=yes), joined)
-    assert node.sent("mesh.promote") == node.sent("expel") == []
+    assert node.sent("machine.key.promote") == node.sent("machine.remove") == []
     key_promote.offer_promotion(node.console("y\n"), "mini1", gave_terminals=False)
-    assert len(node.sent("mesh.promote")) == 1
+    assert len(node.sent("machine.key.promote")) == 1
 
 
 def test_the_root_key_is_deleted_only_after_a_person_has_shown_that_it_is_written_down(cli: Dialogue) -> None:

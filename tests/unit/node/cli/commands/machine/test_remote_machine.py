@@ -52,7 +52,7 @@ def test_each_machine_gets_only_the_rights_that_were_typed_for_it(
         "trust.gaps": {"answers_for": {}, "trusted": [], "inherited": {"mini1": ["updates"]}},
         "config.set": {"applied": True},
     }
-    cli.replies["trust.show"] = {"settings": ASKING}
+    cli.replies["machine.trust"] = {"settings": ASKING}
     console = cli.console("".join(f"{answer}\n" for answer in typed))
     remote = RemoteMachine(SimpleNamespace(destination="mini", run=run), console)
     has_both_shells = remote._offer_rights({"node": "mini1", "name": "mini"}, has_sandbox=False)
@@ -60,12 +60,12 @@ def test_each_machine_gets_only_the_rights_that_were_typed_for_it(
     assert [words for words in ran if words != ("machine", "trust")] == there
     assert [(change["key"], change["value"]) for change in cli.sent("config.set")] == [(key, "mine") for key in here]
     assert has_both_shells == (typed == "y")
-    about_mini = cli.sent("trust.change")[0]
+    about_mini = cli.sent("machine.trust.change")[0]
     assert (about_mini["machine"], about_mini["sessions"]) == ("mini1", "yes" if typed == "y" else "no")
     assert about_mini["must_ask"] == ("no" if here else None)
     assert about_mini["refused"] == ([] if typed == "y" else ["updates"])
     # After a no, the other machines ask for themselves; only a yes to all trusts the new one.
-    trusts = [change["trust"] for change in cli.sent("trust.change")[1:]]
+    trusts = [change["trust"] for change in cli.sent("machine.trust.change")[1:]]
     assert trusts == {"y": [True], "c": [False]}.get(typed[0], [])
 
 

@@ -25,7 +25,7 @@ TASK = "a" * 16
 
 @pytest.mark.parametrize(
     ("option", "operation", "mark"),
-    [("--free=copies", "space.free", "before_ms"), ("--delete-file=.env", "space.delete_file", "confirmed")],
+    [("--free=copies", "self.disk.free", "before_ms"), ("--delete-file=.env", "self.disk.delete_file", "confirmed")],
 )
 def test_stored_data_is_deleted_only_after_a_yes(cli: Dialogue, option: str, operation: str, mark: str) -> None:
     deletions = []

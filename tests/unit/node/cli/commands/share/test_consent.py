@@ -73,9 +73,9 @@ def test_the_flag_yes_starts_no_server_and_widens_no_index(cli: Dialogue, monkey
     monkeypatch.setattr(Console, "on_terminal", True)
     for name in ("prepare", "offer_move"):
         monkeypatch.setattr(first_token, name, stop)
-    cli.has_node, cli.replies["access.grant"] = True, STOP
+    cli.has_node, cli.replies["share.add.outsider"] = True, STOP
     cli.run("share", "add", "p", "--outsider", "--yes")
-    assert len(cli.sent("access.grant")) == 1
+    assert len(cli.sent("share.add.outsider")) == 1
     first_token.offer_updates(cli.console(yes=True), "p", wants_index=True, wants_server=True)
 
     added = []
@@ -98,14 +98,14 @@ def test_a_host_gets_an_index_only_after_a_yes_and_not_for_a_link_that_fails(
         return {"node": "relay", "to_rotate": []}
 
     monkeypatch.setattr(via, "describe_link", lambda *_, **__: None)
-    cli.replies |= {via.replies.QUERY_HOST_SERVER: PLAN | {"url": url}, "query.publish": publish}
-    cli.replies["query.unpublish"] = {"problem": None}
+    cli.replies |= {via.replies.SHARE_ADD_HOST_SERVER: PLAN | {"url": url}, "share.index.publish": publish}
+    cli.replies["share.index.unpublish"] = {"problem": None}
     with refused("declined"), via.serve_via(cli.console("\n"), "p", "relay", url=None, self_signed=True):
         stop()
     assert grants.publications() == {}
     with pytest.raises(OurFault), via.serve_via(cli.console("y\n"), "p", "relay", url=None, self_signed=True):
         stop()
-    assert cli.sent("query.unpublish") == [{"project": "p"}]
+    assert cli.sent("share.index.unpublish") == [{"project": "p"}]
 
 
 def test_a_folder_does_not_silently_stand_for_its_whole_repository(cli: Dialogue, repository: Path) -> None:
@@ -144,7 +144,7 @@ def test_the_server_revives_no_token_after_a_restore(cli: Dialogue, monkeypatch:
     with closing(Register(cli.home.grants_db)) as register:
         row, _ = grant(register, read_clock())
     backup = {file: file.read_bytes() for file in Path(cli.home.data_dir).glob("grants.*")}
-    cli.replies["access.revoke"] = NotRunning("no node runs")
+    cli.replies["share.remove.outsider"] = NotRunning("no node runs")
     assert cli.run("share", "remove", "--outsider", base32(row.grant)).code == 0
     for file, content in backup.items():
         file.write_bytes(content)
@@ -156,7 +156,7 @@ def test_the_server_revives_no_token_after_a_restore(cli: Dialogue, monkeypatch:
 
 
 def test_an_agent_neither_revokes_a_token_nor_accepts_a_cut_log(cli: Dialogue, grants: Register) -> None:
-    cli.is_agent, cli.replies["access.revoke"] = True, NotRunning("no node runs")
+    cli.is_agent, cli.replies["share.remove.outsider"] = True, NotRunning("no node runs")
     assert cli.run("share", "remove", "--outsider", base32(grants.list()[0].grant)).code == 5
     assert cli.run("share", "audit", "--accept").code == 5
     assert grants.active(read_clock())
@@ -171,7 +171,7 @@ def test_all_links_of_a_project_end_only_after_a_yes(cli: Dialogue, grants: Regi
 
     ended: list[str] = []
     grants.store_publication(Publication("p", "published", bytes(16), "relay"))
-    cli.replies |= {"access.list": [LINK], "access.revoke": revoke}
+    cli.replies |= {"access.list": [LINK], "share.remove.outsider": revoke}
     for options in ((), ("--via", "relay")):
         assert cli.run("share", "remove", "--outsider", "p", *options, typed="\n").code == 5
     assert ended == []
@@ -182,7 +182,7 @@ def test_all_links_of_a_project_end_only_after_a_yes(cli: Dialogue, grants: Regi
 def test_a_token_is_not_repeated_where_a_script_keeps_its_log(cli: Dialogue) -> None:
     token, page = "hmq_T0PSECRET", "https://docs.example.org/p/p"
     issued = LINK | {"token": token, "expires_at": "2030-01-01T00:00:00Z", "serve_at": page, "page": page}
-    cli.replies["access.rotate"] = defaultdict(lambda: f"ask with {token}", issued | {"certificate": None})
+    cli.replies["share.rotate"] = defaultdict(lambda: f"ask with {token}", issued | {"certificate": None})
     ran = cli.run("share", "rotate", "partner")
     assert (ran.out, "$TOKEN" in ran.err, token in ran.err) == (f"{token}\n", True, False)
 
