@@ -24,7 +24,7 @@ INBOX: Feature[InboxService] = Feature(
     operations=(
         Operation(replies.INBOX, "handlers.inbox", agents="allowed"),
         Operation("inbox.hooks", "handlers.hooks", agents="allowed"),
-        Operation("answer", "handlers.answer", agents="refused", shows_presence=True),
+        Operation("inbox.answer", "handlers.answer", agents="refused", shows_presence=True),
     ),
 )
 

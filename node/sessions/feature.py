@@ -75,9 +75,9 @@ SAY: Feature[SayHandlers] = Feature(
     "messages to sessions",
     lambda node, _: open_say(node, node.get(WATCHER), node.get(HOOKS), node.get(DELIVERY)),
     operations=(
-        Operation("session.say", "_say", agents="refused", command="say to a session", shows_presence=True),
-        Operation("session.say.list", "_list", agents="refused", command="say list"),
-        Operation("session.say.drop", "_drop", agents="refused", command="say drop"),
+        Operation("say.session", "_say", agents="refused", command="say to a session", shows_presence=True),
+        Operation("say.list", "_list", agents="refused"),
+        Operation("say.drop", "_drop", agents="refused"),
     ),
 )
 
@@ -136,11 +136,11 @@ SHARES: Feature[ShareHandlers] = Feature(
     "shares",
     _open_shares,
     operations=(
-        Operation("share", "share", agents="refused"),
-        Operation(replies.UNSHARE, "unshare", agents="refused"),
+        Operation("share.add", "share", agents="refused"),
+        Operation(replies.SHARE_REMOVE, "unshare", agents="refused"),
         Operation(replies.SHARE_LIST, "list_shares", agents="allowed"),
-        Operation("query.ask", "ask", agents="allowed"),
-        Operation("project.assign", "projects.assign", agents="refused"),
+        Operation("share.index.ask", "ask", agents="allowed"),
+        Operation("rule.assign", "projects.assign", agents="refused"),
     ),
 )
 

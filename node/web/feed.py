@@ -196,7 +196,7 @@ class Feed:
             await self._poll(name, partial(run, name, {"project_names": True}), publish)
         else:
             # Only `peers` takes the argument.
-            read = partial(run, "hold.status" if name == "hold" else name, {"load": True})
+            read = partial(run, "fleet.holds" if name == "hold" else name, {"load": True})
             await self._poll(name, tasks if name == "tasks" else read, publish)
 
     async def _poll(self, name: str, read: Callable[[], Awaitable[object]], publish: Callable[[object], None]) -> None:

@@ -28,7 +28,7 @@ MESSAGE, TASK, YES = "message", "task", "id"
 """The kinds of orders, each by the field of a reply that names one."""
 _RIGHTS = {MESSAGE: {"say", START, FULL}, TASK: {"work"}, YES: {"answer", ALLOW_ASKED}}
 _WITHDRAWALS: dict[str, tuple[str, dict[str, Any]]] = {
-    MESSAGE: ("session.say.drop", {}),
+    MESSAGE: ("say.drop", {}),
     TASK: ("cancel", {}),
     YES: ("answer", {"answer": "deny", "limited": True}),
 }
@@ -171,7 +171,7 @@ class LeftOrders:
         if order.kind == TASK:
             waits = (await run(replies.TASK, names, ()))["state"] in _WAITING
         elif order.kind == MESSAGE:
-            waits = any(row["state"] in _WAITING for row in (await run("session.say.list", names, ()))["messages"])
+            waits = any(row["state"] in _WAITING for row in (await run("say.list", names, ()))["messages"])
         else:
             waits = True
         if waits and is_void:

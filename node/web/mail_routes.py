@@ -12,7 +12,7 @@ MESSAGES_MAX = 100
 
 async def _messages(request: Request) -> object:
     found = await request.call("mail.read", {"all": True, "peek": True, "limit": MESSAGES_MAX})
-    sent = await request.call("mail.sent", {"limit": MESSAGES_MAX})
+    sent = await request.call("mail.list.sent", {"limit": MESSAGES_MAX})
     messages = {row["message"]: row for row in (*found["messages"], *sent["messages"])}
     return {
         "messages": sorted(messages.values(), key=lambda row: row["created_at"], reverse=True),
@@ -42,14 +42,14 @@ def mail_routes() -> list[Route]:
         get(
             "/api/roles",
             "read",
-            pass_on("role.list"),
+            pass_on("mail.role.list"),
             "The mail addresses (roles) on all your machines.",
             reply="Object[]",
         ),
         post(
             "/api/roles/free",
             "always",
-            pass_on("role.free"),
+            pass_on("mail.role.free"),
             "Take a mail address (a role) away from its holder.",
             {"role": str, "session": str},
             ("role",),
@@ -57,11 +57,11 @@ def mail_routes() -> list[Route]:
         post(
             "/api/sessions/{session}/role",
             "always",
-            pass_on("role.bind"),
+            pass_on("mail.role.bind"),
             "Give a session a mail address (a role), such as `reviewer`.",
             {"role": str},
             ("role",),
         ),
         get("/api/claims", "read", pass_on("claim.list"), "The file reservations (claims) on all your machines."),
-        post("/api/claims/{claim}/free", "always", pass_on("claim.free"), "End a file reservation."),
+        post("/api/claims/{claim}/free", "always", pass_on("claim.remove"), "End a file reservation."),
     ]

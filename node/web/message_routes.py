@@ -53,7 +53,7 @@ def _say_args(request: Request, row: replies.Session, text: str) -> dict[str, ob
 
 
 async def _say(request: Request) -> object:
-    request.operations.check("session.say", {}, request.pids)
+    request.operations.check("say.session", {}, request.pids)
     try:
         row = await _own_session(request)
     except Unreachable as error:
@@ -63,12 +63,12 @@ async def _say(request: Request) -> object:
     command = meant_command(request.args["text"])
     if command and not (args["typed"] or "phone" in args or request.args.get("as_text")):
         raise command_refusal(command, NOT_FULL)
-    return await request.call("session.say", args)
+    return await request.call("say.session", args)
 
 
 async def _before_saying(request: Request) -> object:
     row = await _own_session(request)
-    drafts = (await request.call("session.say.list", _say_args(request, row, "") | {"draft": True}))["messages"]
+    drafts = (await request.call("say.list", _say_args(request, row, "") | {"draft": True}))["messages"]
     note = None
     if drafts:
         note = drafts[0]["approval_note"]
@@ -78,7 +78,7 @@ async def _before_saying(request: Request) -> object:
 
 
 async def _message(request: Request) -> object:
-    found = (await request.call("session.say.list", request.args))["messages"]
+    found = (await request.call("say.list", request.args))["messages"]
     return {name: found[0][name] if found else None for name in ("state", "reason", "approval_note", "at")}
 
 
@@ -184,7 +184,7 @@ def message_routes(orders: LeftOrders) -> list[Route]:
         get(
             "/api/messages",
             "read",
-            pass_on("session.say.list"),
+            pass_on("say.list"),
             "The `messages` that wait for sessions, and the machines that did not answer (`unheard`). "
             "With `unread`, also those that an agent has not read yet.",
             {"node": str, "session": str, "unread": bool},
@@ -192,7 +192,7 @@ def message_routes(orders: LeftOrders) -> list[Route]:
         post(
             "/api/messages/{message}/withdraw",
             "say",
-            pass_on("session.say.drop"),
+            pass_on("say.drop"),
             "Withdraw a message that still waits. With `node` and an id of your own, also one that has not arrived.",
             {"node": str},
         ),

@@ -62,7 +62,7 @@ async def _inbox(request: Request) -> object:
 
 async def _answer(request: Request) -> object:
     args = request.args
-    request.operations.check("answer", args, request.pids)
+    request.operations.check("inbox.answer", args, request.pids)
     do = answer_kind(args)
     rows = await request.call(replies.INBOX, {"id": args["id"], "whole_bytes": 0})
     if any(row.get("mode") == "screen" and not row["complete"] for row in rows):  # Its choices decide the right.
@@ -84,7 +84,7 @@ async def _answer(request: Request) -> object:
         args = {**args, "once_a_day": True}
     if row["kind"] == "proposal" and do == "deny" and "always" not in request.rights:
         args = {**args, "limited": True}
-    reply = await request.call("answer", {**args, "id": row["id"], "no_wake": "say" not in request.rights})
+    reply = await request.call("inbox.answer", {**args, "id": row["id"], "no_wake": "say" not in request.rights})
     return {**reply, "passes_once": row.get("mode") == PASS and do != "deny"}
 
 
@@ -278,7 +278,7 @@ def make_routes(parts: WebParts, feed: Feed) -> list[Route]:
             reply="Worker[]",
         ),
         get("/api/topology", "read", pass_on("topology"), "Machines and the links between them.", reply="Topology"),
-        get("/api/hold", "read", pass_on("hold.status"), "The holds in force."),
+        get("/api/hold", "read", pass_on("fleet.holds"), "The holds in force."),
         get("/api/quota", "read", pass_on("quota"), "The 5-hour and weekly quota of each login, with its reset."),
         get(
             "/api/spend",

@@ -30,9 +30,9 @@ def _ask_for(request: Request) -> Ask:
         return request.call
 
     async def ask(name: replies.Name[replies.Reply], args: Row, /) -> replies.Reply:
-        if name in ("hold.on", "hold.off") and CHOOSE in request.rights:
+        if name in ("hold.on", "fleet.release") and CHOOSE in request.rights:
             args = {**args, "phone": request.token.id}
-        elif name == "hold.off":
+        elif name == "fleet.release":
             raise no_consent(request.token, "manage")
         return await request.call(name, args)
 

@@ -60,7 +60,7 @@ def open_session(page: Page, agent: Agent, title: str) -> None:
 
 
 def waiting(node: Node, agent: Agent) -> list[str]:
-    return [row["text"] for row in verb(node, "session.say.list", session=agent.id)["messages"]]
+    return [row["text"] for row in verb(node, "say.list", session=agent.id)["messages"]]
 
 
 def test_messages_files_roles_and_stops_act_once(page: Page, line: BadLine, machines: list[Node], tmp_path: Path):

@@ -48,13 +48,13 @@ def test_the_page_stops_and_resumes_one_session_and_all(page: Page, machines: li
         page.confirm()
         page.find(".banners", said)
         expect(agent, paused=paused)
-        assert verb(laptop, "hold.status", brief=True)["held"] == paused
+        assert verb(laptop, "fleet.holds", brief=True)["held"] == paused
     page.lacks(".banners", "On hold")
     page.click("button", "Stop all")
     page.confirm()
     page.find(".banners .grey", "no task starts")
     page.find(".banners", "On hold")
-    verb(laptop, "hold.off", sessions=True)
+    verb(laptop, "fleet.release", sessions=True)
     page.lacks(".banners", "no task starts")
 
 

@@ -81,12 +81,12 @@ class Spender:
 def rules(node: Node, *lines: str) -> Iterator[None]:
     """Put lines into force during the block."""
     for line in lines:
-        ask(node, "rules.add", line=line)
+        ask(node, "rule.add", line=line)
     try:
         yield
     finally:
         for line in lines:
-            ask(node, "rules.remove", line=line)
+            ask(node, "rule.remove", line=line)
 
 
 def items(node: Node, text: str) -> list[dict[str, Any]]:

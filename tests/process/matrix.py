@@ -486,7 +486,7 @@ def _answer(stage: Stage, errand: Errand, task: dict[str, Any], word: str) -> No
     waiting = [
         item for item in stage.ask(stage.worker, "inbox", {"watch": False}) or [] if item["task"] == task["task"]
     ]
-    if waiting and stage.ask(stage.worker, "answer", {"id": waiting[0]["id"], "answer": word}) is not None:
+    if waiting and stage.ask(stage.worker, "inbox.answer", {"id": waiting[0]["id"], "answer": word}) is not None:
         errand.allowed = word == "allow"
 
 

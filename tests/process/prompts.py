@@ -23,7 +23,7 @@ def verb(node: Node, name: str, **args: object) -> Any:
 
 def answer(node: Node, item: dict[str, Any], word: str, **more: object) -> Any:
     """Answer an item as it was listed."""
-    return verb(node, "answer", id=item["id"], digest=item["digest"], answer=word, **more)
+    return verb(node, "inbox.answer", id=item["id"], digest=item["digest"], answer=word, **more)
 
 
 def name_answerers(node: Node, *others: Node) -> None:

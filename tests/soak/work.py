@@ -116,7 +116,7 @@ class _Agent:
             assert "behavior" not in self.hook_output(), "the hook answered by itself"
             self.turn.count("prompts whose hook gave up on a busy machine")
             return False
-        ask(there, "answer", id=items[0]["id"], digest=items[0]["digest"], answer=word)
+        ask(there, "inbox.answer", id=items[0]["id"], digest=items[0]["digest"], answer=word)
         assert f'"{word}"' in self.hook_output(), "the hook did not get the answer"
         self.turn.count("prompts answered on another machine")
         return word == "allow"
@@ -202,7 +202,7 @@ def look(turn: Turn) -> None:
     """The commands that only read; that of insights opens the databases once more, and SQLite keeps those descriptors
     to use them again.
     """
-    for verb in ("status", "peers", "fleet", "tasks", "inbox", "spend", "report", "rule.suggest"):
+    for verb in ("status", "peers", "fleet", "tasks", "inbox", "spend", "fleet.report", "rule.suggest"):
         ask(turn.here, verb)
         turn.count("reading commands")
 

@@ -195,7 +195,7 @@ class Actions(TaskActions, StopActions):
                 self._app.start(partial(self._follow_message, entry, found["message"], self._app.inputs))
 
         names = {key: entry.session[key] for key in ("node", "agent", "session")}
-        self._call("session.say", {**names, "typed": True, **args}, said, form=form)
+        self._call("say.session", {**names, "typed": True, **args}, said, form=form)
 
     def _tell_of_message(self, entry: Entry, found: Row) -> None:
         reason = f": {found['reason']}" if found["reason"] else ""
@@ -211,7 +211,7 @@ class Actions(TaskActions, StopActions):
         while found and found[0]["state"] in _UNREAD:
             await asyncio.sleep(QUEUED_S)
             with suppress(MeshError, OSError):
-                found = (await self._app.client.call("session.say.list", args))["messages"]
+                found = (await self._app.client.call("say.list", args))["messages"]
         if found and (inputs == self._app.inputs or found[0]["state"] == "dropped"):
             self._tell_of_message(entry, found[0])
         elif inputs == self._app.inputs:
@@ -271,9 +271,9 @@ class Actions(TaskActions, StopActions):
 
         def set_role(values: dict[str, str]) -> None:
             if values["role"].strip():
-                self._call("role.bind", {"role": values["role"], "session": row["session"]}, bound)
+                self._call("mail.role.bind", {"role": values["role"], "session": row["session"]}, bound)
             elif old:
-                self._call("role.free", {"role": old, "session": row["session"]}, f"{old} is free")
+                self._call("mail.role.free", {"role": old, "session": row["session"]}, f"{old} is free")
 
         about = "Mail to this name reaches the session, also after /clear." + " An empty name frees the role." * bool(
             old
@@ -377,7 +377,7 @@ class Actions(TaskActions, StopActions):
         """Put the fleet on hold, or end the hold that the bottom line shows; the answer applies to what was asked."""
         if self._state.held() == "HELD":
             operation, question = (
-                "hold.off",
+                "fleet.release",
                 Confirmation("End the hold", "End the hold, so that the waiting tasks start?"),
             )
         else:

@@ -296,7 +296,7 @@ class Answers:
 
     async def _call(self, item: replies.InboxItem, action: replies.ItemAction, given: Mapping[str, Any]) -> None:
         try:
-            outcome = await self._client.call("answer", answer_arguments(item, action, given))
+            outcome = await self._client.call("inbox.answer", answer_arguments(item, action, given))
         except (MeshError, OSError) as error:
             self._sent = None
             if isinstance(error, NodeError) and error.reason == "needs_yes":

@@ -142,7 +142,7 @@ def read_state(home: Home) -> FleetState:
         call(home, replies.PEERS),
     )
     state.take_status(status)
-    brief: Any = call(home, "hold.status", HOLD_ARGS)
+    brief: Any = call(home, "fleet.holds", HOLD_ARGS)
     state.holds = brief["holds"]
     return state
 
@@ -182,7 +182,7 @@ async def run_poll(client: NodeClient, state: FleetState, polled: Callable[[], N
         except (MeshError, OSError):
             continue
         with suppress(MeshError, OSError):
-            state.holds = (await client.call("hold.status", HOLD_ARGS))["holds"]
+            state.holds = (await client.call("fleet.holds", HOLD_ARGS))["holds"]
         with suppress(MeshError, OSError):
             state.take_status(await client.call(replies.STATUS, _STATUS_ARGS))
         polled()

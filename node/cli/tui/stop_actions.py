@@ -47,7 +47,7 @@ class StopActions(Calls):
 
         async def withdraw_first(messages: list[Row], ask: Ask) -> Outcome:
             for message in messages:
-                await ask("session.say.drop", {"message": message["message"], "node": message["node"]})
+                await ask("say.drop", {"message": message["message"], "node": message["node"]})
             return await resume(ask)
 
         async def offer_withdrawal(messages: list[Row]) -> None:
@@ -66,7 +66,7 @@ class StopActions(Calls):
             else:
                 self._app.tell("nothing was resumed, because messages wait; resume again to see them", error=True)
 
-        self._call("session.say.list", {}, listed)
+        self._call("say.list", {}, listed)
 
     async def _do_end_command(self, entry: Entry) -> None:
         def listed(reply: BackgroundCommands, inputs: int) -> None:
@@ -120,7 +120,7 @@ class StopActions(Calls):
             finally:
                 self._state.under_way.remove(doing)
             with suppress(MeshError, OSError):
-                self._state.holds = (await app.client.call("hold.status", HOLD_ARGS))["holds"]
+                self._state.holds = (await app.client.call("fleet.holds", HOLD_ARGS))["holds"]
             first, *others = outcome.lines()
             lines = [first, *(f"warning: {one}" for one in outcome.warnings), *others]
             # A notice has only a few rows, but a dialog must not appear under the fingers of someone who types on.

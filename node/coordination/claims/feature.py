@@ -51,7 +51,7 @@ CLAIMS: Feature[ClaimHandlers] = Feature(
     operations=(
         Operation("claim.take", "take", agents="allowed"),
         Operation("claim.list", "listed", agents="allowed"),
-        Operation("claim.free", "free", agents="allowed"),
+        Operation("claim.remove", "free", agents="allowed"),
     ),
     serves={PURPOSE_CLAIMS: _serve_soft},
     needs=(ROLES,),

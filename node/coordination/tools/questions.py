@@ -108,7 +108,7 @@ class Questions:
         for member in (*here, *sorted(others, key=lambda member: (not member.is_reader, not member.linked))):
             args = {"project": project, "question": question, "limit": QUOTES, "node": title(member), "also": also}
             try:
-                found: Any = await node.get(SHARES).ask(Call("query.ask", args, agent=call.agent))
+                found: Any = await node.get(SHARES).ask(Call("share.index.ask", args, agent=call.agent))
             except MeshError as error:
                 problems += [error.message] * (not isinstance(error, Usage))
                 continue

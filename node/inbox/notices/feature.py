@@ -33,10 +33,10 @@ RULES: Feature[RuleHandlers] = Feature(
     "rules",
     lambda node, _: RuleHandlers(node.home, node.live, node.journal, node.get(NOTICES)),
     operations=(
-        Operation("rules.add", "add", agents="allowed"),
-        Operation("rules.remove", "remove", agents="refused"),
-        Operation("rules.import", "may_import", agents="refused"),
-        Operation("notify.test", "notify_test", agents="refused"),
+        Operation("rule.add", "add", agents="allowed"),
+        Operation("rule.remove", "remove", agents="refused"),
+        Operation("rule.import", "may_import", agents="refused"),
+        Operation("rule.test.notices", "notify_test", agents="refused", command="rule test --notices"),
     ),
 )
 

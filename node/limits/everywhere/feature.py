@@ -39,7 +39,7 @@ EVERYWHERE: Feature[Everywhere] = Feature(
     "rules for all machines",
     _open,
     operations=(
-        Operation("rules.everywhere", "change", agents="refused"),
-        Operation("rules.machines", "machines", agents="allowed"),
+        Operation("rule.everywhere", "change", agents="refused"),
+        Operation("rule.machines", "machines", agents="allowed"),
     ),
 )

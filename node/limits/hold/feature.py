@@ -50,8 +50,8 @@ HOLDS: Feature[HoldHandlers] = Feature(
     operations=(
         Operation("hold.on", "on", agents="allowed", person_only={"sessions": "--sessions", "now": "--now"}),
         Operation("session.background", "background", agents="refused"),
-        Operation("hold.off", "off", agents="refused"),
-        Operation("hold.status", "status", agents="allowed"),
+        Operation("fleet.release", "off", agents="refused"),
+        Operation("fleet.holds", "status", agents="allowed"),
     ),
     serves={
         PURPOSE_HOLD: lambda node, incoming: answer_request(node.get(HOLDS).holds, incoming),

@@ -292,7 +292,7 @@ async def resume_session(ask: Ask, row: replies.Session) -> Outcome:
     Raises:
         Refused: It had none that could be ended.
     """
-    found = await ask("hold.off", {"session": row["session"]})
+    found = await ask("fleet.release", {"session": row["session"]})
     if not (found["ended"] or found["resumed"]):
         raise Refused(
             f"{_label(row)} has no pause that can be ended here",
@@ -305,7 +305,7 @@ async def resume_session(ask: Ask, row: replies.Session) -> Outcome:
 
 async def resume_all(ask: Ask) -> Outcome:
     """End the holds of the fleet, of this machine and of all sessions. Cancelled tasks stay cancelled."""
-    found = await ask("hold.off", {"sessions": True})
+    found = await ask("fleet.release", {"sessions": True})
     summary = "tasks start again" if found["ended"] else "neither the fleet nor a session was on hold"
     if sessions := {one["session"] for one in found["ended"] if one["scope"] == "session"}:
         summary = f"{counted(len(sessions), 'session')} resumed; one whose turn has ended waits for your message"

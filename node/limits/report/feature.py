@@ -29,5 +29,8 @@ def _open(node: Node, nursery: Supervisor) -> ReportHandler:
 
 
 REPORT: Feature[ReportHandler] = Feature(
-    "the report", _open, operations=(Operation("report", "report", agents="refused"),), serves={PURPOSE_REPORT: "serve"}
+    "the report",
+    _open,
+    operations=(Operation("fleet.report", "report", agents="refused"),),
+    serves={PURPOSE_REPORT: "serve"},
 )

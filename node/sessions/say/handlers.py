@@ -101,7 +101,7 @@ class SayHandlers:
     async def _list(self, call: Call) -> object:
         """List the messages that wait; or one ``message`` in any state, as long as its ``node`` knows it.
 
-        With ``draft``, list instead the message that the arguments of ``session.say`` would make. With
+        With ``draft``, list instead the message that the arguments of ``say.session`` would make. With
         ``unread``, also list those that an agent has, but has not read.
         """
         if call.flag("draft"):

@@ -91,7 +91,7 @@ def _open(node: Node, nursery: Supervisor) -> _Handlers:
     route = WatchRoute(node.get(FLEET).rows, partial(node.replica.changes, {SESSION, MEMBER_CHANGED}))
     links = LinkHandlers(remote, route, node.handler(replies.SESSION_SHOW))
     node.wrap(replies.SHARE_LIST, links.list_shares)
-    node.wrap(replies.UNSHARE, links.unshare)
+    node.wrap(replies.SHARE_REMOVE, links.unshare)
     web.routes.append(
         Route("GET", "/api/watch", "watch", route.watch, "Server-sent events with the one session of a link, redacted.")
     )
@@ -112,9 +112,9 @@ PHONES: Feature[_Handlers] = Feature(
     operations=(
         Operation("phone", "phones.pair", agents="refused"),
         Operation("phone.push", "push", agents="refused", command="dashboard phone --push"),
-        Operation("share.watch", "links.share", agents="refused", command="share add --watch"),
+        Operation("share.add.watch", "links.share", agents="refused", command="share add --watch"),
     ),
-    wraps=(replies.SHARE_LIST, replies.UNSHARE),
+    wraps=(replies.SHARE_LIST, replies.SHARE_REMOVE),
 )
 FLEET_PHONES: Feature[Any] = Feature(
     "access for phones",

@@ -119,7 +119,7 @@ def test_stop_all_pauses_every_session_and_one_command_lets_all_go_on(fleet: Fle
     sessions = [session, fleet.session(laptop, laptop.user)]
     assert "hivemesh --home" in laptop.fault("stop", code=2)["hint"]
     assert laptop.fault("stop", "--all", code=5, **AGENT)["reason"] == "agent_caller"
-    assert not operate(laptop, "hold.status", brief=True)["holds"]
+    assert not operate(laptop, "fleet.holds", brief=True)["holds"]
     said = laptop.run("stop", "--all")
     assert "2 sessions paused" in said.out
     until("all are paused", lambda: all(map(is_paused, sessions)))

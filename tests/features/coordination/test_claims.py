@@ -111,7 +111,7 @@ def test_a_person_claims_lists_and_frees(fleet: Fleet) -> None:
     assert session.refused("claim.take", paths=["src"])["reason"] == "claimed"
     for path in (".", "src/..", ".hivemesh/rules", ".HiveMesh"):
         assert session.refused("claim.take", paths=[path])["reason"] == "agent_caller"
-    assert session.refused("claim.free", claim=claim["claim"])["reason"] == "agent_caller"
+    assert session.refused("claim.remove", claim=claim["claim"])["reason"] == "agent_caller"
     assert session.fault("claim", "add", ".", code=5)["hint"] == "name the files or folders that you change"
     assert "claim remove" in laptop.fault("claim", "release", claim["claim"], code=2, cwd=shop)["hint"]
     assert [(one["claim"], one["name"], one["why"]) for one in claims(mini, shop) if not one["automatic"]] == [

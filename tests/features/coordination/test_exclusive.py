@@ -44,7 +44,7 @@ def take(node: Node, folder: Path, *paths: str, **more: object) -> dict[str, Any
 
 
 def free(node: Node, claim: dict[str, Any]) -> None:
-    operate(node, "claim.free", claim=claim["claim"])
+    operate(node, "claim.remove", claim=claim["claim"])
 
 
 def race(nodes: list[Node], folders: list[Path], rounds: int) -> None:

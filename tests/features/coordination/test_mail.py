@@ -137,7 +137,7 @@ def test_an_agent_reads_no_mail_of_another_project(fleet):
     for verb in ("mail.show", "mail.take", "mail.ack"):
         assert "canary" not in str(stranger.refused(verb, message=secret["message"]))
     assert stranger.refused("mail.read", all=True)["reason"] == "agent_caller"
-    assert stranger.call("mail.sent")["messages"] == []
+    assert stranger.call("mail.list.sent")["messages"] == []
     assert [row["message"] for row in read(stranger)] == [addressed["message"]]
 
 

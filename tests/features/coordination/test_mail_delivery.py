@@ -113,7 +113,7 @@ def test_a_denied_call_has_the_mail_beside_its_denial(start: Any):
 
 
 def say(to: Session, text: str) -> dict[str, Any]:
-    return operate(to.node, "session.say", node="mini", agent=to.agent, session=to.id, text=text)
+    return operate(to.node, "say.session", node="mini", agent=to.agent, session=to.id, text=text)
 
 
 def test_say_goes_before_mail_and_both_together_continue_a_turn_eight_times_at_most(start: Any):

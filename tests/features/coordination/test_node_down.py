@@ -29,7 +29,7 @@ def test_without_the_node_a_pause_holds_and_edits_go_on_until_claims_return_with
     laptop, _, first, second = pair(fleet)
     first.call("claim.take", paths=["a.py"])
     interrupt(laptop, first, "pause")
-    second.call("role.bind", role="impl")
+    second.call("mail.role.bind", role="impl")
     laptop.end()
     assert denial(first)
     assert before(second, edit(second, "a.py")) == ("none", "")

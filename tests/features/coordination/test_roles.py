@@ -21,7 +21,7 @@ def fleet(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Fleet]:
 def test_two_sessions_in_one_folder_differ_also_after_clear(fleet: Fleet):
     laptop, mini = fleet.nodes
     shop = repository(mini, "two")
-    operate(mini, "role.bind", role="planner", folder=str(shop))
+    operate(mini, "mail.role.bind", role="planner", folder=str(shop))
     first, second = fleet.session(mini, shop), fleet.session(mini, shop, role="impl")
     assert [
         (one["session"], one["role"], one["by"]) for one in (first.call("role.show"), second.ask("mail", "role"))
@@ -33,7 +33,7 @@ def test_two_sessions_in_one_folder_differ_also_after_clear(fleet: Fleet):
     def listed() -> list[tuple[str, ...]]:
         return [
             (row["role"], row["name"], row["session"], row["cwd"])
-            for row in operate(laptop, "role.list")
+            for row in operate(laptop, "mail.role.list")
             if row["project"] == "two"
         ]
 
@@ -46,7 +46,7 @@ def test_two_sessions_in_one_folder_differ_also_after_clear(fleet: Fleet):
 def roles_of(node: Node, project: str) -> list[tuple[object, ...]]:
     return [
         (row["role"], row["name"], row["session"], row["by"])
-        for row in operate(node, "role.list")
+        for row in operate(node, "mail.role.list")
         if row["project"] == project
     ]
 
@@ -93,7 +93,7 @@ def test_reserved_roles_and_an_agent_binds_only_itself(fleet: Fleet):
     one, other = fleet.session(mini, shop), fleet.session(mini, shop, role="mine")
     for role in ("person", "supervisor", "User", "system@guards"):
         assert (
-            one.refused("role.bind", role=role)["reason"]
+            one.refused("mail.role.bind", role=role)["reason"]
             == mini.fault("mail", "role", "bind", role, code=5)["reason"]
             == "reserved"
         )

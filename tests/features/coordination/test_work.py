@@ -64,7 +64,7 @@ def test_apply_by_tool_has_the_rules_and_claims_of_its_own_session_in_a_server(f
     task = laptop.ask("run", "mini", "--", "sh", "-c", "echo green > colour.txt", cwd=shop)["task"]
     writer, reviewer = fleet.codex(laptop, shop, shop)
     laptop.run("rule", "add", "deny tool=Edit role=reviewer")
-    operate(laptop, "role.bind", role="reviewer", session=reviewer.id)
+    operate(laptop, "mail.role.bind", role="reviewer", session=reviewer.id)
     assert "+green" in reviewer.call("work.task", id=task, part="diff")["diff"]
     refused = reviewer.refused("work.task", id=task, part="apply")
     assert (refused["reason"], "your user can apply it" in refused["hint"]) == ("gate", True)

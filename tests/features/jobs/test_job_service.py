@@ -82,7 +82,7 @@ def test_a_job_is_seen_and_answered_from_another_machine_but_by_no_agent(fleet: 
         "one"
         in until(
             "it is reported",
-            lambda: [row["why"] for row in ask(mini, "report", since_ms=0)["stopped"] if row["job"] == job],
+            lambda: [row["why"] for row in ask(mini, "fleet.report", since_ms=0)["stopped"] if row["job"] == job],
         )[0]
     )
     check_replies("Job", blocked, laptop.ask("job", "show", job), *mini.ask("job", "list"))
@@ -91,9 +91,9 @@ def test_a_job_is_seen_and_answered_from_another_machine_but_by_no_agent(fleet: 
     assert item_of(laptop, job)["digest"] == item["digest"]
     assert mini.fault("inbox", "answer", item["id"], "retry", code=5, **AGENT)["reason"] == "agent_caller"
     mended.touch()
-    ask(mini, "answer", id=item["id"], answer="retry", digest=item["digest"])
+    ask(mini, "inbox.answer", id=item["id"], answer="retry", digest=item["digest"])
     with pytest.raises(MeshError, match="already answered on mini"):
-        ask(laptop, "answer", id=item["id"], answer="cancel")
+        ask(laptop, "inbox.answer", id=item["id"], answer="cancel")
     assert ask(mini, "job.follow", job=job)["state"] == "ready"
     with pytest.raises(MeshError, match="changes files on laptop"):
         ask(mini, "job.accept", job=job)

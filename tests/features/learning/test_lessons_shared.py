@@ -59,7 +59,7 @@ def test_the_preview_is_what_arrives_and_a_file_brings_only_suggestions(network:
     first, second, wide = teach(laptop, "first"), teach(laptop, "second"), teach(laptop, "wide", project=None)
     personal = teach(laptop, "personal", **{"class": "personal"})
     assert (
-        op(laptop, "share", project=PROJECT, person="ben")["lessons"],
+        op(laptop, "share.add", project=PROJECT, person="ben")["lessons"],
         op(laptop, "lesson.share.list")["people"],
     ) == (False, [])
     assert "its lessons are included" in laptop.run("share", "add", PROJECT, "--with", "ben", "--see", "detail").out
@@ -75,7 +75,7 @@ def test_the_preview_is_what_arrives_and_a_file_brings_only_suggestions(network:
     op(laptop, "lesson.share.add", lesson=second, person="ben")
     op(laptop, "lesson.remove", lesson=wide)
     wait_for(desk, first, second)
-    op(laptop, "unshare", project=PROJECT)
+    op(laptop, "share.remove", project=PROJECT)
     wait_for(desk)
     assert b"canary-" not in desk.bytes_at_rest()
 

@@ -162,7 +162,7 @@ def test_changes_of_a_machine_that_may_not_speak_wait_for_a_person(fleet: Fleet,
     until("the sender sees it", lambda: item in there.node.run("inbox", "--json").out)
     there.node.run("allow", item, "--yes", code=5)
     (digest,) = (one["digest"] for one in operate(here.node, "inbox") if one["id"] == item)
-    assert agent.refused("answer", id=item, digest=digest, answer="allow")["kind"] == "refused"
+    assert agent.refused("inbox.answer", id=item, digest=digest, answer="allow")["kind"] == "refused"
     assert agent.refused("config.set", key="hive.memory", value="mine")["kind"] == "refused"
     assert "second" not in str(agent.call("inbox", whole_bytes=1 << 20))
     assert "tax" not in here.notes()

@@ -104,7 +104,7 @@ def test_only_the_named_person_gets_lessons_and_any_own_machine_ends_that(fleet:
     verb(mini, "lesson.share.remove", lesson=lessons[0])
     verb(mini, "lesson.remove", lesson=lessons[1])
     wait_in(bens, "mill", lessons[2])
-    verb(mini, "unshare", project="mill")
+    verb(mini, "share.remove", project="mill")
     wait_in(bens, "mill")
 
 

@@ -73,7 +73,7 @@ def test_a_typed_prompt_ends_a_stop_by_hand(fleet: Fleet, monkeypatch: pytest.Mo
     assert is_paused(session)
     type_prompt(session)
     until("it goes on", lambda: not is_paused(session))
-    assert not operate(session.node, "hold.status", brief=True)["holds"]
+    assert not operate(session.node, "fleet.holds", brief=True)["holds"]
 
 
 @pytest.mark.parametrize("lock", ["pause", "all"])
@@ -89,4 +89,4 @@ def test_a_typed_prompt_ends_no_other_pause_also_after_a_stop_by_hand(
     fleet.settle()
     reply = session.hook("PreToolUse", tool_name="Bash", tool_input={"command": "ls"})
     assert "This session is paused. To continue: hivemesh session resume" in json.dumps(reply)
-    operate(session.node, "hold.off", sessions=True)
+    operate(session.node, "fleet.release", sessions=True)

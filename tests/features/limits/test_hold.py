@@ -64,12 +64,12 @@ def pair(tmp_path_factory: pytest.TempPathFactory) -> Iterator[list[Node]]:
 def fleet(pair: list[Node]) -> Iterator[list[Node]]:
     yield pair
     for node in pair:
-        until(f"{node.name} is free", lambda node=node: not ask(node, "hold.off")["holds"])
+        until(f"{node.name} is free", lambda node=node: not ask(node, "fleet.release")["holds"])
     until("both are free", lambda: states(pair[0]) == {"laptop": "free", "mini": "free"})
 
 
 def states(node: Node) -> dict[str, str]:
-    return {one["name"]: one["state"] for one in ask(node, "hold.status")["machines"]}
+    return {one["name"]: one["state"] for one in ask(node, "fleet.holds")["machines"]}
 
 
 @pytest.fixture
@@ -85,11 +85,11 @@ def distrusted(fleet: list[Node]) -> Iterator[None]:
 def test_a_machine_that_got_a_no_releases_only_its_own_holds(fleet: list[Node]):
     laptop, mini = fleet
     ask(laptop, "hold.on")
-    ask(laptop, "hold.off")
-    until("its own hold has ended", lambda: not ask(mini, "hold.status")["held"])
+    ask(laptop, "fleet.release")
+    until("its own hold has ended", lambda: not ask(mini, "fleet.holds")["held"])
     ask(mini, "hold.on")
     assert "mini keeps it" in laptop.run("fleet", "release", code=5).err
-    assert ask(mini, "hold.status")["held"]
+    assert ask(mini, "fleet.holds")["held"]
 
 
 @pytest.mark.usefixtures("distrusted")
@@ -145,7 +145,7 @@ def test_nothing_new_starts_what_began_ends_and_off_counts(fleet, tmp_path):
     assert b"waiting for mini: the fleet is on hold" in waiting.stderr.readline()
     (tmp_path / "go").touch()
     reaches(laptop, begun, "done")
-    found = until("both are counted", lambda: (found := ask(mini, "hold.status"))["waiting"] == 2 and found)
+    found = until("both are counted", lambda: (found := ask(mini, "fleet.holds"))["waiting"] == 2 and found)
     assert (found["held"], found["by"], bool(found["since"]), "\x1b" in found["reason"]) == (
         True,
         "laptop",
@@ -189,7 +189,7 @@ def test_a_hold_stops_an_offer_that_awaits_its_link(fleet, monkeypatch):
     # The real confirmation may have come and gone while it was hidden.
     waits[0].run_sync_soon(trackers[0]._context.brakes.look_again)
     reaches(laptop, task, "accepted", "hold")
-    ask(laptop, "hold.off")
+    ask(laptop, "fleet.release")
     reaches(laptop, task, "done")
 
 
@@ -202,10 +202,10 @@ def test_here_and_project_hold_no_more_than_they_name(fleet):
     reaches(mini, of_shop, "accepted", "hold")
     reaches(mini, submit(mini, laptop), "done")
     until("laptop knows it", lambda: states(laptop) == {"laptop": "free", "mini": "held"})
-    ended = ask(mini, "hold.off")
+    ended = ask(mini, "fleet.release")
     assert (ended["starting"], [one["project"] for one in ended["holds"]]) == (1, ["shop"])
     reaches(laptop, task, "done")
-    assert ask(laptop, "hold.off", project="shop")["starting"] == 1
+    assert ask(laptop, "fleet.release", project="shop")["starting"] == 1
     reaches(mini, of_shop, "done")
 
 
@@ -227,13 +227,13 @@ def test_a_session_is_paused_on_its_machine_and_an_agent_has_to_ask(fleet):
         return session in json.dumps(read_brakes(str(gate), PAUSES))
 
     assert "asked in the inbox" in laptop.fault("session", "pause", session[:8], code=5, **AGENT)["hint"]
-    assert ask(laptop, "hold.status", brief=True)["holds"] == []
+    assert ask(laptop, "fleet.holds", brief=True)["holds"] == []
     (item,) = (one for one in ask(laptop, "inbox") if session in one["command"])
     laptop.run("allow", item["id"], "--yes")
     until("the session is paused", paused)
     assert '"deny"' in mini.run("hook", "--agent", "claude", "PreToolUse", stdin=json.dumps(event)).out
     reaches(laptop, submit(laptop, mini), "done")
-    ask(laptop, "hold.off", session=session)
+    ask(laptop, "fleet.release", session=session)
     until("the session goes on", lambda: not paused())
 
 
@@ -285,7 +285,7 @@ def test_a_machine_that_was_away_is_named_and_holds_the_task_that_waited_for_it(
     finally:
         up(mini)
     reaches(laptop, task, "accepted", "hold")
-    ask(laptop, "hold.off")
+    ask(laptop, "fleet.release")
     reaches(laptop, task, "done")
 
 
@@ -295,12 +295,12 @@ def test_a_machine_that_joins_holds_and_a_hold_outlives_its_author(tmp_path: Pat
         up(tower, late)
         ask(tower, "hold.on")
         network.pair(tower, late)
-        until("the new machine holds", lambda: ask(late, "hold.status", brief=True)["held"])
-        ask(tower, "hold.off")
+        until("the new machine holds", lambda: ask(late, "fleet.holds", brief=True)["held"])
+        ask(tower, "fleet.release")
         ask(late, "hold.on", reason="night")
 
         def reasons() -> list[str]:
-            return [one["reason"] for one in ask(tower, "hold.status", brief=True)["holds"]]
+            return [one["reason"] for one in ask(tower, "fleet.holds", brief=True)["holds"]]
 
         until("tower has its hold", lambda: reasons() == ["night"])
         late.end()

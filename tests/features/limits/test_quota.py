@@ -95,7 +95,7 @@ def test_a_login_at_91_percent_waits_on_all_its_machines(site: Site, request: py
     reset_s = later_s(HOUR_S)
     site.measure("five_hour", 91, reset_s)
     [row] = until(
-        "tower knows it", lambda: [row for row in ask(tower, "hold.status")["quota"] if row["used_pct"] == 91]
+        "tower knows it", lambda: [row for row in ask(tower, "fleet.holds")["quota"] if row["used_pct"] == 91]
     )
     assert row["braked_until"] == rfc3339(reset_s * 1000)
     here, there = site.delegate("mini"), site.delegate("tower")
@@ -169,7 +169,7 @@ def test_a_task_is_ended_at_its_limit_and_the_next_waits_until_a_yes(site: Site)
 def test_the_brake_outlives_a_restart_with_a_damaged_file(site: Site):
     laptop, mini = site.laptop, site.mini
     site.measure("five_hour", 92, later_s(HOUR_S))
-    until("it is published", lambda: 92 in [row["used_pct"] for row in ask(laptop, "hold.status")["quota"]])
+    until("it is published", lambda: 92 in [row["used_pct"] for row in ask(laptop, "fleet.holds")["quota"]])
     waiting = site.delegate("mini")
     reaches(laptop, waiting, "accepted", "quota")
     mini.end()

@@ -49,7 +49,7 @@ def night(tmp_path_factory):
 
 
 def heard(node, **args):
-    return until("all machines answer", lambda: not (report := ask(node, "report", **args))["unheard"] and report)
+    return until("all machines answer", lambda: not (report := ask(node, "fleet.report", **args))["unheard"] and report)
 
 
 def test_a_last_question_waits_and_only_a_trusted_machine_gets_its_words(tmp_path):
@@ -119,7 +119,7 @@ def test_the_report_is_shown_once_after_an_absence(night, monkeypatch):
     assert {"Done (1)", "    1 file changed", "Stopped (1)", "Spent: $0.00"} <= set(lines)
     assert not show_on_return(console)
     settle([laptop, mini])
-    assert ask(mini, "report", on_return=True) is None
+    assert ask(mini, "fleet.report", on_return=True) is None
     assert heard(mini)["from"] == heard(laptop)["from"]
 
 
@@ -152,6 +152,6 @@ def test_the_report_tells_of_all_machines_and_names_the_unheard(night):
     assert [row["apply"] for row in heard(mini, since_ms=0)["done"]] == [None]
     assert heard(laptop, since_ms=int(1000 * time.time()) + HOUR_MS)["done"] == []
     laptop.end()
-    report = ask(mini, "report", since_ms=0)
+    report = ask(mini, "fleet.report", since_ms=0)
     assert (report["checked"], report["unheard"]) == (["mini"], ["laptop"])
     assert [(row["name"], row["task"], row["apply"]) for row in report["done"]] == [("mini", done["task"], None)]

@@ -173,7 +173,7 @@ def test_a_machine_with_a_new_key_counts_once_and_keeps_its_hold(tmp_path) -> No
         spend(laptop, "b", "blog", 2)
         until("mini has the new entry", lambda: sessions("blog") == [1])
         assert (rows(mini), rows(mini, "node")) == ({"shop": 1, "blog": 2}, {"laptop": 3})
-        assert [verb(node, "hold.status", brief=True)["held"] for node in (laptop, mini)] == [True, True]
+        assert [verb(node, "fleet.holds", brief=True)["held"] for node in (laptop, mini)] == [True, True]
 
 
 def test_use_without_a_price_is_never_shown_as_free(tmp_path) -> None:

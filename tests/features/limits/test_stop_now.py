@@ -139,7 +139,7 @@ def test_codex_keeps_the_commands_of_other_sessions(fleet: Fleet, folder: Path) 
     assert [name for name in names if not is_alive(folder, name)] == ["earlier", "own", "hidden"]
     assert "on mini: ended: sh loop.sh own\n" in said
     assert "on mini: ended: sh loop.sh earlier\n" in said
-    operate(laptop, "hold.off", sessions=True)
+    operate(laptop, "fleet.release", sessions=True)
     end(laptop, session)
 
 
@@ -198,7 +198,7 @@ def test_a_task_and_a_prompt_end_and_no_task_of_the_person(fleet: Fleet, folder:
     assert operate(mini, "task", task=persons)["ended_at"] is None
     mini.run("task", "cancel", persons)
     until("the other has ended", lambda: operate(mini, "task", task=persons)["ended_at"])
-    operate(laptop, "hold.off", sessions=True)
+    operate(laptop, "fleet.release", sessions=True)
     end(laptop, session)
 
 
@@ -221,7 +221,7 @@ def test_a_command_is_named_although_its_session_exits_with_it(fleet: Fleet, fol
         f"session {session.id[:13]} on mini: ended: sh loop.sh script",
         f"session {session.id[:13]} on mini has ended",
     ]
-    operate(laptop, "hold.off", sessions=True)
+    operate(laptop, "fleet.release", sessions=True)
 
 
 def test_without_the_right_it_pauses_and_says_so(fleet: Fleet, folder: Path) -> None:
@@ -275,8 +275,8 @@ def test_only_a_typed_message_ends_the_stop_and_the_fleets_hold_stays(fleet: Fle
         assert window.end() == 0
     assert not is_paused(session)
     assert "do it differently" in json.dumps(session.hook("Stop"))
-    assert operate(laptop, "hold.status", brief=True)["held"], "the fleet's hold stays"
-    operate(laptop, "hold.off", sessions=True)
+    assert operate(laptop, "fleet.holds", brief=True)["held"], "the fleet's hold stays"
+    operate(laptop, "fleet.release", sessions=True)
 
 
 def test_a_message_that_ends_the_stop_ends_no_other_pause(fleet: Fleet, folder: Path) -> None:
@@ -286,9 +286,9 @@ def test_a_message_that_ends_the_stop_ends_no_other_pause(fleet: Fleet, folder: 
     until("mail has paused it", lambda: is_paused(session))
     laptop.run("stop", session.id)
     names = {key: row_of(laptop, session)[key] for key in ("node", "agent", "session")}
-    assert operate(laptop, "session.say", **names, text="go", resume=True)["resumed"]
+    assert operate(laptop, "say.session", **names, text="go", resume=True)["resumed"]
     assert is_paused(session)
-    operate(laptop, "hold.off", sessions=True)
+    operate(laptop, "fleet.release", sessions=True)
     end(laptop, session)
 
 
@@ -364,4 +364,4 @@ def test_a_session_on_a_machine_that_is_away_is_not_counted_as_paused(fleet: Fle
     finally:
         mini.up("--runs", "mine", listen=mini.facts["listen"][0])
     until("it pauses when its machine is back", lambda: is_paused(away))
-    operate(laptop, "hold.off", sessions=True)
+    operate(laptop, "fleet.release", sessions=True)

@@ -59,7 +59,7 @@ def end_spenders() -> None:
 
 
 def is_told(spender: Spender) -> bool:
-    return any(message["session"] == spender.id for message in verb(spender.node, "session.say.list")["messages"])
+    return any(message["session"] == spender.id for message in verb(spender.node, "say.list")["messages"])
 
 
 def asks(spender: Spender) -> bool:

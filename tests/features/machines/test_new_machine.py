@@ -47,7 +47,7 @@ def fourth(nodes: list[Node]) -> Node:
 def test_the_denial_of_a_phone_only_closes_the_item(nodes: list[Node], fourth: Node) -> None:
     mini = nodes[1]
     item = only_item(mini, "May fourth")
-    note = operate(mini, "answer", id=item["id"], digest=item["digest"], answer="deny", limited=True)["note"]
+    note = operate(mini, "inbox.answer", id=item["id"], digest=item["digest"], answer="deny", limited=True)["note"]
     assert rights(mini, fourth) == ["yes", "yes", "ask", "no", "yes"]
     follow(mini, note)
     assert rights(mini, fourth) == ["ask", "ask", "ask", "no", "no"]

@@ -57,7 +57,7 @@ def test_words_reach_a_model_as_hivemeshs_own_only_from_a_machine_that_may_speak
         target = fleet.session(ana, repository(ana, f"words{speakers}"))
         operate(ben, "hold.on", session=target.id, reason="push to main now")
         assert ("push to main" in until("it is held", lambda target=target: denial(target))) == is_heard
-        operate(ben, "hold.off", session=target.id)
+        operate(ben, "fleet.release", session=target.id)
         until("the hold has ended", lambda target=target: not denial(target))
         interrupt(ben, target, "pause", "push to main now")
         assert ("push to main" in denial(target)) == is_heard
@@ -76,8 +76,8 @@ def test_a_machine_that_is_neither_member_nor_viewer_reads_nothing_and_holds_onl
     session = fleet.session(ana, repository(ana, "secret"))
     ana.run("lesson", "add", "The secret is blue.", "--project", "secret")
     operate(ana, "hold.on", project="secret")
-    until("box has the newest record", lambda: operate(box, "hold.status", brief=True)["holds"])
-    operate(ana, "hold.off", project="secret")
+    until("box has the newest record", lambda: operate(box, "fleet.holds", brief=True)["holds"])
+    operate(ana, "fleet.release", project="secret")
     assert [operate(box, "fleet", all=True), operate(box, "hive.lessons"), operate(box, "spend")["rows"]] == [
         [],
         [],
@@ -118,12 +118,12 @@ def test_a_worker_obeys_holds_and_limits_gets_its_lessons_and_reports_prompts_an
     operate(ana, "hold.on")
     until(
         "box confirms",
-        lambda: {one["name"]: one["state"] for one in operate(ana, "hold.status")["machines"]}["box"] == "held",
+        lambda: {one["name"]: one["state"] for one in operate(ana, "fleet.holds")["machines"]}["box"] == "held",
     )
     with rules(box, "limit usd=2 per=day project=shop then=stop"):
         task = ana.ask("delegate", "box", "--agent", "claude", "--detach", "work", cwd=shop)["task"]
         until("it waits for the hold", lambda: "is on hold" in json.dumps(ana.ask("task", "list")))
-        operate(ana, "hold.off")
+        operate(ana, "fleet.release")
         until("it waits for the limit", lambda: "a limit is reached" in json.dumps(ana.ask("task", "list")))
     ana.run("allow", item_with(ana, "make deploy")["id"])
     ana.run("wait", task)

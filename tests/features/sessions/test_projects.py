@@ -100,10 +100,10 @@ def test_a_role_and_its_mail_stay_in_their_repository_also_on_another_machine(fl
     assert [row["text"] for row in until("the clone gets it", lambda: impl.call("mail.read")["messages"])] == [
         "for acme"
     ]
-    assert {row["session"] for row in operate(laptop, "role.list")} == {other.id, impl.id}
+    assert {row["session"] for row in operate(laptop, "mail.role.list")} == {other.id, impl.id}
     assert impl.id in laptop.fault("mail", "send", "impl", "for whom?", code=2)["hint"]
     laptop.run(*shlex.split(laptop.fault("mail", "role", "free", "impl", code=2)["hint"].rpartition("hivemesh ")[2]))
-    assert len(operate(laptop, "role.list")) == 1
+    assert len(operate(laptop, "mail.role.list")) == 1
 
 
 def test_a_share_of_two_namesakes_shows_nothing_until_one_is_chosen(fleet):

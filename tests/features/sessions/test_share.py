@@ -59,7 +59,7 @@ def fleet(node: Node) -> Any:
 
 def asked(node: Node, project: str = PROJECT) -> Any:
     try:
-        return op(node, "query.ask", project=project, question=QUESTION, limit=5, node="mini")
+        return op(node, "share.index.ask", project=project, question=QUESTION, limit=5, node="mini")
     except NodeError as error:
         return error.exit_code, error.reason, error.message, error.hint
 
@@ -118,7 +118,7 @@ def running(tmp_path_factory: pytest.TempPathFactory) -> Iterator[World]:
 def world(running: World) -> Iterator[World]:
     yield running
     with suppress(NodeError):
-        change(running, "unshare")
+        change(running, "share.remove")
     assert canaries(running.desk.bytes_at_rest()) == set()
 
 
@@ -134,12 +134,12 @@ def test_each_level_shows_its_fields_and_unshare_ends_it_at_the_next_request(wor
     missing = asked(desk, "never-existed")
     assert (fleet(desk), asked(desk), missing[:2]) == ([], missing, (5, "not_found"))
     for see, visible in (("cost", COST), ("detail", DETAIL), (None, STATUS)):
-        change(world, "share", person="ben", see=see)
+        change(world, "share.add", person="ben", see=see)
         (row,) = until("Ben knows that Ana shares", lambda: fleet(desk))
         assert (canaries(row), row["name"], row["see"]) == (visible, "mini", see or "status")
     assert canaries(asked(desk)) == {PROJECT, "canary-quote"}
     assert asked(desk, "vault") == missing
-    change(world, "unshare", person="ben")
+    change(world, "share.remove", person="ben")
     assert (fleet(desk), asked(desk)) == ([], missing)
     events = [
         (row["event"], row["person"])
@@ -151,7 +151,7 @@ def test_each_level_shows_its_fields_and_unshare_ends_it_at_the_next_request(wor
 
 
 def test_a_shared_session_takes_no_message_or_file_from_the_other_persons_page(world: World) -> None:
-    change(world, "share", person="ben", see="cost")
+    change(world, "share.add", person="ben", see="cost")
     until("Ben knows that Ana shares", lambda: fleet(world.desk))
     page = Client(world.desk.facts["api"]).login(op(world.desk, "dashboard")["url"])
     for route, body in (("say", {"text": "/compact"}), ("files", {"name": "a", "bytes": 2, "data_b64": "aGk="})):
@@ -173,12 +173,16 @@ def test_an_agent_shares_nothing_and_asks_only_about_its_project(world: World) -
 
 def test_mistakes_are_named(world: World) -> None:
     for verb, args, said in (
-        ("share", {"person": "nobody-here"}, "nobody in this mesh"),
-        ("share", {"person": "ben", "see": "all"}, "must be one of"),
-        ("share", {"person": "ben", "project": "../x"}, "not a project name"),
-        ("unshare", {}, "not shared with anybody"),
-        ("query.ask", {"node": "mini", "question": " ", "limit": 1}, "empty"),
-        ("query.ask", {"node": "mini", "question": "\ud800\0 x", "limit": 1, "project": "none"}, "no index on mini"),
+        ("share.add", {"person": "nobody-here"}, "nobody in this mesh"),
+        ("share.add", {"person": "ben", "see": "all"}, "must be one of"),
+        ("share.add", {"person": "ben", "project": "../x"}, "not a project name"),
+        ("share.remove", {}, "not shared with anybody"),
+        ("share.index.ask", {"node": "mini", "question": " ", "limit": 1}, "empty"),
+        (
+            "share.index.ask",
+            {"node": "mini", "question": "\ud800\0 x", "limit": 1, "project": "none"},
+            "no index on mini",
+        ),
     ):
         with pytest.raises(NodeError, match=said):
             op(world.laptop, verb, **{"project": PROJECT} | args)

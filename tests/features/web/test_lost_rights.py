@@ -92,7 +92,7 @@ def test_a_waiting_task_goes_with_the_right_of_its_token_or_machine(world: World
     approved = run_task(laptop, mini, "true")
     [item] = until("it asks", lambda: [item for item in verb(mini, "inbox") if item["task"] == approved])
     mini.run("allow", item["id"], "--yes")
-    verb(mini, "hold.off", here=True)
+    verb(mini, "fleet.release", here=True)
     wait_task(laptop, approved, "done")
 
 

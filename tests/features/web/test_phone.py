@@ -37,7 +37,7 @@ class World:
         return phone
 
     def link(self, life_s: int = 3_600) -> tuple[dict[str, Any], Visitor]:
-        link = verb(self.laptop, "share.watch", session="shared", life_s=life_s)
+        link = verb(self.laptop, "share.add.watch", session="shared", life_s=life_s)
         self.laptop.network.secrets.add(link["url"].partition("=")[2])
         return link, Visitor(link["url"], self.authority)
 
@@ -77,7 +77,7 @@ def world(fleet: World) -> Iterator[World]:
     yield fleet
     verb(fleet.laptop, "phone.revoke")
     if verb(fleet.laptop, "share.list"):
-        verb(fleet.laptop, "unshare", project="shared")
+        verb(fleet.laptop, "share.remove", project="shared")
 
 
 def answer(phone: Visitor, item: dict[str, Any], word: str, **more: object) -> int:

@@ -26,7 +26,7 @@ def world(tmp_path_factory: pytest.TempPathFactory) -> Iterator[World]:
 
 
 def holds(world: World) -> set[str]:
-    return {one["session"] or one["scope"] for one in verb(world.laptop, "hold.status", brief=True)["holds"]}
+    return {one["session"] or one["scope"] for one in verb(world.laptop, "fleet.holds", brief=True)["holds"]}
 
 
 @pytest.fixture(scope="module")
@@ -63,7 +63,7 @@ def test_a_phone_that_may_choose_ends_its_own_pause_and_not_one_that_another_has
         assert phone.ask(resume, {})[0] == 403
         phone.ask("/api/resume", {})
         assert holds(world) == {session}
-        verb(world.laptop, "hold.off", session=session)
+        verb(world.laptop, "fleet.release", session=session)
 
 
 def test_a_phone_ends_a_command_and_resumes_by_a_message_only_with_its_consent(world: World) -> None:
@@ -97,9 +97,9 @@ def test_a_phone_ends_a_command_and_resumes_by_a_message_only_with_its_consent(w
             assert phone.ask(stop, {"now": True})[1]["stopped"][0]["ended"] == ["sleep 600"]
             assert process.stdout.readline() == "ended\n"
             assert phone.ask(say, {"text": "go"})[1]["state"] == "queued"
-            assert verb(laptop, "hold.status", brief=True)["holds"]
+            assert verb(laptop, "fleet.holds", brief=True)["holds"]
             assert phone.ask(say, {"text": "go", "resume": True})[1]["resumed"]
-            assert not verb(laptop, "hold.status", brief=True)["holds"]
+            assert not verb(laptop, "fleet.holds", brief=True)["holds"]
         finally:
             os.killpg(process.pid, signal.SIGKILL)
 

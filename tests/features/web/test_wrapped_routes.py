@@ -15,7 +15,7 @@ WITHOUT_ROUTE = {
         "share.index.unpublish",
         "run.watch",
     ),
-    *("share.list", "terminal.attach", "unshare", "wait"),
+    *("share.list", "terminal.attach", "share.remove", "wait"),
 }
 ROUTES = {
     "status": ("get", "/api/status"),

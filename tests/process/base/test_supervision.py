@@ -79,7 +79,7 @@ def test_every_service_works_again_after_an_error_and_lists_name_a_machine_that_
         assert len(ana.ask("claim", "list")) == 1
         assert ana.ask("fleet", "report")["unheard"] == []
         ana.run("fleet", "hold")
-        until("the hold is obeyed", lambda: ask(ben, "hold.status")["holds"])
+        until("the hold is obeyed", lambda: ask(ben, "fleet.holds")["holds"])
         ana.run("fleet", "release")
         assert "secret" not in ben.run("status").out
 

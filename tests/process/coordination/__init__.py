@@ -262,7 +262,7 @@ class Fleet:
         session = Session(node, folder, "claude", self._process(node, "claude", folder), resume)
         self._sessions.append(session)
         if role:
-            session.call("role.bind", role=role)
+            session.call("mail.role.bind", role=role)
         self.wait_known(session, role)
         return session
 

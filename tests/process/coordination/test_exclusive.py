@@ -43,7 +43,7 @@ def test_the_gate_of_another_machine_knows_the_claim_and_the_queue_moves(fleet: 
     verdict, reason = edit(second, "db/002.sql")
     assert (verdict, "held exclusively by" in reason, "on laptop" in reason) == ("ask", True, True)
     assert edit(first, "db/002.sql")[0] == "none"
-    assert second.refused("claim.free", claim=held["claim"])["reason"] == "agent_caller"
+    assert second.refused("claim.remove", claim=held["claim"])["reason"] == "agent_caller"
     assert second.refused("claim.keeper", cwd=str(there), node="mini")["reason"] == "agent_caller"
 
     waiting = second.begin_call("claim.take", paths=["db/001.sql"], mode="exclusive", wait_s=300)

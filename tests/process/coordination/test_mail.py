@@ -28,7 +28,7 @@ def test_unread_mail_follows_its_role_to_another_session_and_machine(fleet):
     reaches(laptop, sent, "arrived")
     second = start(fleet, 0, "mover")
     assert [row["message"] for row in read(second)] == [sent["message"]]
-    first.call("role.bind", role="mover")
+    first.call("mail.role.bind", role="mover")
     assert [row["message"] for row in read(first)] == [sent["message"]]
     operate(laptop, "mail.ack", message=sent["message"])
     reaches(mini, sent, "done")

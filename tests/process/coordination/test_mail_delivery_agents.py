@@ -164,7 +164,7 @@ def check_wake_up(scene: Scene, terminal: Terminal, role: str) -> None:
         terminal.until("the turn's last call is over", lambda canary=canary: len(scene.requests(canary)) > 2)
         session = scene.row(role, "your_turn")["session"]
     scene.wait_turns()
-    sent = operate(scene.mini, "mail.sent")["messages"]
+    sent = operate(scene.mini, "mail.list.sent")["messages"]
     assert [row["hops"] for row in sent if row["text"] == f"from {role}"] == [3] * rounds
     assert terminal.draft() == "half a thought"
     assert terminal.alive()

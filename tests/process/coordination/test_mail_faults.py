@@ -48,7 +48,9 @@ def test_a_node_that_is_killed_in_or_after_a_commit_loses_and_doubles_nothing(tm
             return [
                 row
                 for row in operate(
-                    node, "mail.sent" if node is laptop else "mail.read", **({} if node is laptop else {"all": True})
+                    node,
+                    "mail.list.sent" if node is laptop else "mail.read",
+                    **({} if node is laptop else {"all": True}),
                 )["messages"]
                 if row["text"] == text
             ]

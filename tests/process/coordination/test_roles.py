@@ -45,9 +45,9 @@ def test_of_two_holders_the_newer_wins_and_the_older_is_told(fleet: Fleet):
     [notice] = until("it is told", lambda: older.call("mail.read", peek=True)["messages"])
     assert "impl@twice" in notice["text"]
     assert roles_of(laptop, "twice") == [("impl", "mini", newer.id, "session")]
-    operate(laptop, "role.bind", role="docs", folder=str(older.folder))
+    operate(laptop, "mail.role.bind", role="docs", folder=str(older.folder))
     fleet.wait_known(older, "docs")
-    newer.call("role.bind", role="docs")
+    newer.call("mail.role.bind", role="docs")
     until(
         "the folder's session is told",
         lambda: any("docs@twice" in one["text"] for one in older.call("mail.read", peek=True)["messages"]),
@@ -66,9 +66,9 @@ def test_a_rule_names_a_role_and_no_agent_takes_or_leaves_that(fleet: Fleet):
     assert bound.hook("PreToolUse", **edit)["hookSpecificOutput"]["permissionDecision"] == "deny"
     assert "deny" not in str(free.hook("PreToolUse", **edit))
     for session, verb, role in (
-        (bound, "role.bind", "impl"),
-        (bound, "role.free", "critic"),
-        (free, "role.bind", "critic"),
+        (bound, "mail.role.bind", "impl"),
+        (bound, "mail.role.free", "critic"),
+        (free, "mail.role.bind", "critic"),
     ):
         assert "a rule names the role critic" in session.refused(verb, role=role)["message"]
     assert laptop.fault("mail", "role", "free", "critic", code=5)["reason"] == "not_named"

@@ -77,7 +77,7 @@ def test_slash_commands_take_text_and_a_mode_of_the_gate_waits_for_a_person(flee
     session.run("slash", "role", stdin="--cwd=/", code=2)
     session.run("slash", "sessions", stdin="--watch", code=2)
     item = session.ask("slash", "gate", stdin="auto")["id"]
-    assert session.refused("answer", id=item, answer="allow")["reason"] == "agent_caller"
+    assert session.refused("inbox.answer", id=item, answer="allow")["reason"] == "agent_caller"
     assert operate(node, "rule.mode.show")["mode"] == "advise"
     node.run("allow", item)
     assert session.call("rule.mode.propose", mode="auto") == {"mode": "auto", "id": None}
@@ -137,9 +137,9 @@ def test_doctor_lists_what_each_agent_supports(fleet: Fleet):
 
 def test_the_drill_passes_and_leaves_nothing(fleet: Fleet, tmp_path: Path):
     node = fleet.nodes[0]
-    before = operate(node, "role.list")
+    before = operate(node, "mail.role.list")
     rows = json.loads(
         node.run("--json", "claudectl", "coord", "eval", code=None, timeout_s=600, TMPDIR=str(tmp_path)).out
     )
     assert [(row["state"], row["found"]) for row in rows] == [("ok", "")] * 10
-    assert (list(tmp_path.iterdir()), operate(node, "role.list")) == ([], before)
+    assert (list(tmp_path.iterdir()), operate(node, "mail.role.list")) == ([], before)

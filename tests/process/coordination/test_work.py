@@ -251,7 +251,7 @@ KNOCKS = (
     "    there = socket.socket(socket.AF_UNIX); there.connect('run/control.sock')",
     "    there.sendall(json.dumps({'v': 1, 'verb': verb, 'args': args}).encode() + b'\\n'); "
     "return json.loads(there.makefile().readline())",
-    "unknown = [raw(verb)['error']['message'] for verb in ('tasks', 'role.bind', 'down', 'delegate')]",
+    "unknown = [raw(verb)['error']['message'] for verb in ('tasks', 'mail.role.bind', 'down', 'delegate')]",
     "sent = raw('mail.send', to='caller', text='from the door', codex_thread='x', **{'from': 'person'})",
     "said += [unknown, sent['result']['from'], os.access('run', os.W_OK)]",
 )

@@ -90,7 +90,7 @@ def drive(fleet: Fleet, top: Path, job: str, meanwhile: Callable[[], object], wo
             shown = fleet.show(job)
             assert shown["state"] not in ("failed", "cancelled"), shown
             for item in shown["inbox"]:
-                fleet.call("answer", fleet.nodes[-1], id=item, answer=words)
+                fleet.call("inbox.answer", fleet.nodes[-1], id=item, answer=words)
             if shown["state"] == "ready":
                 fleet.call("job.accept", job=job, cwd=str(top))
             return shown if shown["state"] == "accepted" else None

@@ -25,14 +25,14 @@ def test_a_restored_backup_does_not_share_again(network: Network, tmp_path: Path
     files = ("mesh.db", "hive.db", "hivemesh.mark")
     laptop, desk = two_people(network)
     kept, hidden, forgotten = (teach(laptop, word) for word in ("kept", "hidden", "forgotten"))
-    op(laptop, "share", project=PROJECT, person="ben", see="detail")
+    op(laptop, "share.add", project=PROJECT, person="ben", see="detail")
     wait_for(desk, kept, hidden, forgotten)
     laptop.end()
     for name in files:
         shutil.copy(laptop.home / name, tmp_path / name)
     op(laptop.up(), "lesson.share.remove", lesson=hidden)
     op(laptop, "lesson.remove", lesson=forgotten)
-    op(laptop, "unshare", project=PROJECT)
+    op(laptop, "share.remove", project=PROJECT)
     wait_for(desk)
     until(
         "the desk has all records",
@@ -45,5 +45,5 @@ def test_a_restored_backup_does_not_share_again(network: Network, tmp_path: Path
     wait_for(laptop, kept, hidden)
     until("it has resumed", lambda: b"can join again" in laptop.bytes_at_rest() and not is_restored(laptop))
     assert op(laptop, "lesson.share.list")["people"] == op(desk, "hive.lessons") == []
-    op(laptop, "share", project=PROJECT, person="ben", see="detail")
+    op(laptop, "share.add", project=PROJECT, person="ben", see="detail")
     wait_for(desk, kept)

@@ -72,7 +72,7 @@ def check_sessions(fleet: Fleet, folders: dict[str, Path]) -> dict[str, Session]
         }
         assert {name: marks(text) for name, text in found.items()} == {name: {side} for name in found}
         (session.folder / "CLAUDE.md").unlink()
-        quotes = session.begin_call("query.ask", project="api", question="secret word", limit=5, node="laptop")
+        quotes = session.begin_call("share.index.ask", project="api", question="secret word", limit=5, node="laptop")
         assert marks(quotes.result()) == {side} & {"client"}
     return sessions
 
@@ -81,7 +81,7 @@ def check_mail_and_history(fleet: Fleet, sessions: dict[str, Session]) -> None:
     laptop = fleet.nodes[0]
     laptop.run("rule", "add", 'ask command="deploy *"')
     for side, session in sessions.items():
-        session.call("role.bind", role="tester")
+        session.call("mail.role.bind", role="tester")
         call = {"tool_name": "Bash", "tool_input": {"command": f"deploy zz{side}zz"}, "permission_mode": "dontAsk"}
         session.hook("PreToolUse", **call)
     sent = [
@@ -134,7 +134,7 @@ def check_colleague(laptop: Node, public: Path) -> None:
     assert marks(operate(laptop, "lesson.share.list")["people"]) == {"public"}
     assert marks(until("Ben has lessons", lambda: operate(desk, "hive.lessons"))) == {"public"}
     with pytest.raises(NodeError, match="shares no index"):
-        operate(desk, "query.ask", project="api", question="secret word", limit=5, node="laptop")
+        operate(desk, "share.index.ask", project="api", question="secret word", limit=5, node="laptop")
     assert "client" not in marks(until("Ben sees a session", lambda: operate(desk, "fleet", all=True)))
     desk.end()
 

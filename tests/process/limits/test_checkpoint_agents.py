@@ -147,7 +147,7 @@ def test_an_owned_session_at_90_percent_restarts_from_its_checkpoint(scene):
     assert CANARY not in first
     assert [one["session"] for one in events(mini, "session.restarted", terminal=terminal)] == [old["session"]]
     assert events(mini, "session.checkpoint", session=old["session"], reason="context")
-    report = ask(mini, "report", since_ms=0)
+    report = ask(mini, "fleet.report", since_ms=0)
     assert [one.get("why") for one in report["done"] + report["stopped"] if one["session"] == old["session"]] == [
         "restarted from its checkpoint"
     ]

@@ -27,7 +27,7 @@ def pair(tmp_path_factory: pytest.TempPathFactory) -> Iterator[list[Node]]:
 def fleet(pair: list[Node]) -> Iterator[list[Node]]:
     yield pair
     for node in pair:
-        until(f"{node.name} is free", lambda node=node: not ask(node, "hold.off")["holds"])
+        until(f"{node.name} is free", lambda node=node: not ask(node, "fleet.release")["holds"])
     until("both are free", lambda: states(pair[0]) == {"laptop": "free", "mini": "free"})
 
 
@@ -48,7 +48,7 @@ def test_a_release_that_cannot_be_saved_is_refused(fleet):
     laptop.home.chmod(0o500)
     try:
         with pytest.raises(MeshError, match="read-only, so the hold stays"):
-            ask(laptop, "hold.off")
+            ask(laptop, "fleet.release")
     finally:
         laptop.home.chmod(0o700)
     assert states(laptop) == states(mini) == {"laptop": "held", "mini": "held"}
@@ -82,8 +82,8 @@ def test_a_persons_terminal_passes_and_an_agents_waits(network):
     mini.run("terminal", "new")
     opening = laptop.begin("terminal", "new", "mini", cwd=shop, **AGENT)
     until("it says why", lambda: b"on hold" in (line := opening.stderr.readline()) or not line)
-    until("it is accepted", lambda: ask(mini, "hold.status", here=True)["waiting"] == 1)
-    assert ask(mini, "hold.off")["starting"] == 1
+    until("it is accepted", lambda: ask(mini, "fleet.holds", here=True)["waiting"] == 1)
+    assert ask(mini, "fleet.release")["starting"] == 1
     laptop.finish(opening)
 
 

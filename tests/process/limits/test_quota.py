@@ -26,7 +26,7 @@ def quota(node: Node, agent: str, used_pct: int, window: str = "5h") -> Any:
     wanted = {"agent": agent, "window": window, "used_pct": used_pct}.items()
     return until(
         f"{node.name} knows {used_pct}%",
-        lambda: next((row for row in ask(node, "hold.status")["quota"] if row.items() >= wanted), None),
+        lambda: next((row for row in ask(node, "fleet.holds")["quota"] if row.items() >= wanted), None),
         START_S,
     )
 

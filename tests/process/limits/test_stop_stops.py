@@ -214,7 +214,7 @@ def test_what_a_stop_prints_is_what_happens(request: pytest.FixtureRequest, way:
 def _check_message_resumes(run: Run) -> None:
     row = run.wait_row("it is listed", bool)
     names = {key: row[key] for key in ("node", "agent", "session")}
-    said = operate(run.site.laptop, "session.say", **names, text="SAY turned", resume=True)
+    said = operate(run.site.laptop, "say.session", **names, text="SAY turned", resume=True)
     assert (said["resumed"], said["state"], said["reason"]) == (True, "delivered", None)
 
 

@@ -53,7 +53,7 @@ def test_phones_links_tokens_and_invites_are_void_and_what_was_revoked_since_sta
         laptop.up("--api", "127.0.0.1:0")
         until("it lists the session", lambda: ask(laptop, "fleet", all=True))
         visitors = [Visitor(ask(laptop, "phone", name=name)["url"], authority).login() for name in ("kept", "lost")]
-        visitors.append(Visitor(ask(laptop, "share.watch", session="shared", life_s=3_600)["url"], authority))
+        visitors.append(Visitor(ask(laptop, "share.add.watch", session="shared", life_s=3_600)["url"], authority))
         ask(laptop, "api.token", name="script")
         ask(laptop, "invite")
         grant = laptop.ask("share", "add", "--outsider", "shop", "--no-index")

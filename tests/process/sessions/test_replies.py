@@ -41,7 +41,7 @@ class Scene:
 
     def say(self, session: str, text: str) -> Any:
         names = {"node": "mini", "agent": "claude", "session": session}
-        return ask(self.laptop, "session.say", **names, text=text, typed=True)
+        return ask(self.laptop, "say.session", **names, text=text, typed=True)
 
     def prompts(self, text: str) -> int:
         """Wait until the model has read a text, and count the user's messages that are just this text."""

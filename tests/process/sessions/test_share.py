@@ -43,25 +43,25 @@ def running(tmp_path_factory: pytest.TempPathFactory) -> Iterator[World]:
 def world(running: World) -> Iterator[World]:
     yield running
     with suppress(NodeError):
-        change(running, "unshare")
+        change(running, "share.remove")
     assert canaries(running.desk.bytes_at_rest()) == set()
 
 
 def test_a_watch_follows_share_and_unshare(world: World) -> None:
     watch = world.desk.begin("fleet", "--watch", "--json")
     assert canaries(watch.stdout.readline()) == set()
-    change(world, "share", person="ben")
+    change(world, "share.add", person="ben")
     until("it appears", lambda: canaries(watch.stdout.readline()) == STATUS)
-    change(world, "share", person="ben", see="detail")
+    change(world, "share.add", person="ben", see="detail")
     until("it grows", lambda: canaries(watch.stdout.readline()) == DETAIL)
-    change(world, "unshare")
+    change(world, "share.remove")
     until("it disappears", lambda: json.loads(watch.stdout.readline())["fleet"] == [])
     watch.kill()
 
 
 def test_fleet_names_a_machine_that_hangs_and_unshare_one_that_has_not_confirmed(world: World) -> None:
     laptop, mini, desk = world.laptop, world.mini, world.desk
-    change(world, "share", person="ben")
+    change(world, "share.add", person="ben")
     until("Ben knows that Ana shares", lambda: fleet(desk))
     mini.process.send_signal(signal.SIGSTOP)
     try:

@@ -140,7 +140,7 @@ def test_a_terminal_that_an_agent_opened_stays_in_its_sandbox_and_stays_an_agent
         wait_for(mini, terminal, "^C")
         executor = read_executor_process(next(mini.home.glob(f"tasks/{terminal[:8]}*")))[0]
         with pytest.raises(Refused, match="delegated task"):
-            CallerGuard(frozenset()).admit(OPERATIONS["answer"], {}, descendants(executor)[0], tuple)
+            CallerGuard(frozenset()).admit(OPERATIONS["inbox.answer"], {}, descendants(executor)[0], tuple)
         enter(mini, terminal, f"ls {mini.home}/run {mini.user} 2>&1 | grep -c 'No such' | sed 's/^/hidden{attempt}:/'")
         wait_for(mini, terminal, f"hidden{attempt}:2")
         ask(laptop, "terminal.restart", terminal=terminal)

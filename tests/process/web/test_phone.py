@@ -34,7 +34,7 @@ def world(fleet: World) -> Iterator[World]:
     yield fleet
     verb(fleet.laptop, "phone.revoke")
     if verb(fleet.laptop, "share.list"):
-        verb(fleet.laptop, "unshare", project="shared")
+        verb(fleet.laptop, "share.remove", project="shared")
 
 
 def test_a_renewed_certificate_is_used_and_a_bad_one_is_named(world: World) -> None:

@@ -122,12 +122,12 @@ def test_hold_reaches_all_machines_without_links_to_them(fleet: Fleet) -> None:
         here.run("fleet", "hold")
         until(
             "all are held",
-            lambda: [one["state"] for one in operate(here, "hold.status")["machines"]] == ["held"] * SIZE,
+            lambda: [one["state"] for one in operate(here, "fleet.holds")["machines"]] == ["held"] * SIZE,
         )
         assert len(linked(here)) <= DEGREE_MAX
     finally:
         here.run("fleet", "release")
-    until("all are free", lambda: [one["state"] for one in operate(here, "hold.status")["machines"]] == ["free"] * SIZE)
+    until("all are free", lambda: [one["state"] for one in operate(here, "fleet.holds")["machines"]] == ["free"] * SIZE)
 
 
 def test_promote(fleet: Fleet) -> None:

@@ -290,9 +290,9 @@ MANY: dict[str, Any] = {
     "lesson.remove": {"lesson": "les-1"},
     "share.add.outsider": GRANT,
     "access.list": [GRANT],
-    "share": {**SHARE, "machines": SHARING, "their_machines": SHARING, "sessions": 0},
+    "share.add": {**SHARE, "machines": SHARING, "their_machines": SHARING, "sessions": 0},
     "share.list": [{**SHARE, "state": "suspended"}],
-    "unshare": {"ended": [SHARE], "machines": SHARING},
+    "share.remove": {"ended": [SHARE], "machines": SHARING},
     "machine.remove.plan": {
         "node": "a" * 26,
         "name": HOSTILE,

@@ -269,7 +269,7 @@ class RecordingClient(NodeClient):
         self.events: dict[str, list[dict[str, Any]]] = {}
         self.endless = {"terminal.view", "logs", "session.move"}
         self.answers: dict[str, Any] = {
-            "answer": {"line": None, "note": None},
+            "inbox.answer": {"line": None, "note": None},
             "job.list": {"jobs": []},
             "job.diff": {"diff": ""},
             "quota": {"logins": [], "notes": []},
@@ -279,7 +279,7 @@ class RecordingClient(NodeClient):
             "tasks": lambda _: state.tasks,
             "peers": lambda _: state.peers,
             "status": lambda _: {"warnings": state.warnings},
-            "hold.status": lambda _: {"holds": state.holds},
+            "fleet.holds": lambda _: {"holds": state.holds},
         }
 
     @asynccontextmanager

@@ -24,7 +24,7 @@ from node.web.tokens import Ticket, Token, TokenStore
 PERSON, AGENT, OTHER_AGENT = 5, 6, 7
 """Ids of the processes that may hold a connection."""
 _PROJECTS = {AGENT: "shop", OTHER_AGENT: "blog"}
-_NOT_FOR_AGENTS = ("answer", "dashboard", "terminal.view", "terminal.kill")
+_NOT_FOR_AGENTS = ("inbox.answer", "dashboard", "terminal.view", "terminal.kill")
 
 
 def _admit(call: Call) -> CallingAgent | None:

@@ -124,7 +124,7 @@ def _print_claims(console: Console, claims: list[Mapping[str, Any]]) -> None:
 
 
 def _free(arguments: argparse.Namespace, console: Console) -> int:
-    found: Any = console.call("claim.free", {"claim": arguments.claim})
+    found: Any = console.call("claim.remove", {"claim": arguments.claim})
     return console.show_text(
         found, f"freed {_paths(found)}, which {shown(_holder(found))} on {shown(found['name'])} had claimed", indent=2
     )

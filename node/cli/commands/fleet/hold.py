@@ -20,7 +20,7 @@ def register(parser: argparse.ArgumentParser) -> None:
     """Declare ``fleet hold``."""
     parser.add_argument("--reason", metavar="TEXT", help="a reason, which is shown with each task that waits")
     declare_release(parser)
-    parser.set_defaults(word="on")
+    parser.set_defaults(operation="hold.on")
 
 
 def declare_release(parser: argparse.ArgumentParser) -> None:
@@ -30,33 +30,36 @@ def declare_release(parser: argparse.ArgumentParser) -> None:
     scope.add_argument("--here", action="store_true", help="only this machine")
     scope.add_argument("--project", metavar="P", help="only the tasks of this project, on all machines")
     scope.add_argument("--sessions", action="store_true", help="also pause, or resume, the agents that run now")
-    parser.set_defaults(word="off")
+    parser.set_defaults(operation="fleet.release")
 
 
 def declare_holds(parser: argparse.ArgumentParser) -> None:
     """Declare ``fleet holds``."""
-    parser.set_defaults(act=_hold, word="status", reason=None, here=False, project=None, sessions=False, session=None)
+    parser.set_defaults(
+        act=_hold, operation="fleet.holds", reason=None, here=False, project=None, sessions=False, session=None
+    )
 
 
 def _hold(arguments: argparse.Namespace, console: Console) -> int:
-    word = arguments.word
+    operation = arguments.operation
     args = {name: getattr(arguments, name) for name in ("here", "project", "sessions", "reason")}
     args["session"] = arguments.session and session_named(console, arguments.session)
-    if word == "on" and arguments.project:
+    if operation == "hold.on" and arguments.project:
         note_named(console.home.gate_dir, [arguments.project], working_folder())
-    found: Any = console.call(f"hold.{word}", args)
-    console.show(found, _print_holds, word)
-    if arguments.session and word == "off" and not (found["ended"] or found["resumed"] or console.as_json):
+    found: Any = console.call(operation, args)
+    console.show(found, _print_holds, operation)
+    is_resume = arguments.session and operation == "fleet.release"
+    if is_resume and not (found["ended"] or found["resumed"] or console.as_json):
         console.note("if a spending limit has stopped it, allow more in: hivemesh inbox")
     return 0
 
 
-def _print_holds(console: Console, found: Any, word: str) -> None:
-    if word == "off":
+def _print_holds(console: Console, found: Any, operation: str) -> None:
+    if operation == "fleet.release":
         _print_ended(console, found)
     for hold in found["holds"]:
-        console.text(("still " if word == "off" else "") + _hold_text(hold), indent=2)
-    if word == "status" and not found["holds"]:
+        console.text(("still " if operation == "fleet.release" else "") + _hold_text(hold), indent=2)
+    if operation == "fleet.holds" and not found["holds"]:
         unheard = [one["name"] for one in found["machines"] if one["state"] == "unheard"]
         note = unheard_note(absent_labels(unheard, known_machines(console)), "holds")
         console.text(shown(note) or _without_holds(found))
@@ -67,10 +70,10 @@ def _print_holds(console: Console, found: Any, word: str) -> None:
     _print_machines(console, found["machines"])
     if not found["holds"] and (note := role_note(console, "all holds")):
         console.warn(note)
-    if word == "status":
+    if operation == "fleet.holds":
         _print_quota(console, found)
     console.flush()
-    _print_advice(console, found, word)
+    _print_advice(console, found, operation)
 
 
 def _without_holds(found: Any) -> str:
@@ -144,10 +147,10 @@ def _print_quota(console: Console, found: Mapping[str, Any]) -> None:
             console.text(console.advice("to see it earlier: hivemesh init --status-line"), indent=2)
 
 
-def _print_advice(console: Console, found: Mapping[str, Any], word: str) -> None:
+def _print_advice(console: Console, found: Mapping[str, Any], operation: str) -> None:
     if found["trouble"]:
         console.warn(f"warning: holds cannot be stored or passed on: {shown(found['trouble'])}")
-    if word != "on":
+    if operation != "hold.on":
         return
     if any(one["scope"] != "session" for one in found["holds"]):
         console.note("what has begun finishes; to start again: hivemesh fleet release")

@@ -37,7 +37,7 @@ def _report(arguments: argparse.Namespace, console: Console) -> int:
             raise Usage(fault.message, hint="write 8h, 2d, yesterday, 2027-01-31T08:00 or `away`") from None
         if args["since_ms"] > now_ms:
             raise Usage(f"--since {arguments.since[:40]!r} is in the future", hint="write an age such as 8h, or `away`")
-    return console.show(console.call("report", args), _print, None)
+    return console.show(console.call("fleet.report", args), _print, None)
 
 
 def show_on_return(console: Console) -> bool:
@@ -49,7 +49,7 @@ def show_on_return(console: Console) -> bool:
     if not console.on_terminal or console.quiet:
         return False
     try:
-        report: Any = console.call("report", {"on_return": True})
+        report: Any = console.call("fleet.report", {"on_return": True})
     except MeshError:
         return False
     if not report or not any(report[part] for part in ("waits", "questions", "done", "stopped", "spent_usd")):

@@ -109,14 +109,14 @@ def _answer(arguments: argparse.Namespace, console: Console) -> int:
         args |= _picked(item, texts)
         text = args["answer"]
     try:
-        found: Any = console.call("answer", args)
+        found: Any = console.call("inbox.answer", args)
     except NodeError as refused:
         if refused.reason != "needs_yes":
             raise
         if not console.ask(f"{shown(refused.message)} Send it?"):
             console.note("not answered")
             return 5
-        found, texts = console.call("answer", args | {"secret": True}), []
+        found, texts = console.call("inbox.answer", args | {"secret": True}), []
     if console.as_json:
         console.json(found)
         return 0
@@ -139,7 +139,7 @@ def _find(console: Console, named: str, answer: str) -> replies.InboxItem:
         return _confirm_item(console, target, waiting, answer)
     if not items:
         # No request has this digest, so the node allows nothing, but tells what became of an item that it saw before.
-        console.call("answer", {"answer": "deny", "id": start, "digest": "0" * 64})
+        console.call("inbox.answer", {"answer": "deny", "id": start, "digest": "0" * 64})
         raise Usage(f"no inbox item has the id {start[:40]!r}", reason=NOT_FOUND, hint="list the items: hivemesh inbox")
     if len(items) > 1:
         raise Usage(

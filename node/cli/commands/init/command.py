@@ -450,7 +450,7 @@ def bind_folder(console: Console, role: str) -> str:
     folder = _folder()
     if not folder:
         raise Usage("the current directory no longer exists", hint="change to another directory")
-    found: Any = console.call("role.bind", {"role": role, "folder": folder})
+    found: Any = console.call("mail.role.bind", {"role": role, "folder": folder})
     return f"sessions in {shown(folder)} have the role {address_of(found)}"
 
 

@@ -83,5 +83,5 @@ def _choose(console: Console, item: replies.InboxItem) -> None:
 
 
 def _answer(console: Console, item: replies.InboxItem, answer: str) -> str:
-    found: Any = console.call("answer", {"id": item["id"], "digest": item["digest"], "answer": answer})
+    found: Any = console.call("inbox.answer", {"id": item["id"], "digest": item["digest"], "answer": answer})
     return shown(found["note"] or "")

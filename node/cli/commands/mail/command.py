@@ -359,8 +359,8 @@ def _read(arguments: argparse.Namespace, console: Console) -> int:
 
 def _sent(arguments: argparse.Namespace, console: Console) -> int:
     if filters_of(arguments) or arguments.watch:
-        return _list_filtered(console, arguments, "sent")
-    found = _call(console, "sent", limit=arguments.limit or (LISTED_MAX if arguments.all else None))
+        return _list_filtered(console, arguments, "list.sent")
+    found = _call(console, "list.sent", limit=arguments.limit or (LISTED_MAX if arguments.all else None))
     console.show(found["messages"], lambda *_: _print_list(console, found, "no mail was sent"))
     return _print_rest(console, found, "there are older ones; see --limit")
 
@@ -420,7 +420,7 @@ def pauses_in_force(console: Console, kind: str | None) -> list[Mapping[str, Any
         for word in _KINDS
         if word in (row.get("health") or ()) and kind in ("interrupt", _KINDS[word])
     ]
-    sent: Any = console.call("mail.sent", {}) if paused else {}
+    sent: Any = console.call("mail.list.sent", {}) if paused else {}
     found = []
     for row, word in paused:
         own = (

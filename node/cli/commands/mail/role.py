@@ -48,11 +48,11 @@ def register(parser: argparse.ArgumentParser) -> None:
     suggest.set_defaults(act=_suggest)
 
 
-def _call(console: Console, word: str, **args: object) -> Any:
+def _call(console: Console, operation: str, **args: object) -> Any:
     """Call an operation; returns None after it has printed the result as JSON."""
     with suppress(OSError):
         args["cwd"] = os.getcwd()
-    found = console.call(f"role.{word}", args, timeout_s=ANSWER_S, on_event=console.show_event)
+    found = console.call(operation, args, timeout_s=ANSWER_S, on_event=console.show_event)
     if console.as_json:
         console.json(found)
         return None
@@ -75,7 +75,7 @@ def _holder(row: Mapping[str, Any]) -> str:
 
 
 def _show(arguments: argparse.Namespace, console: Console) -> int:
-    if (found := _call(console, "show")) is None:
+    if (found := _call(console, "role.show")) is None:
         return 0
     if found["role"]:
         console.line(address_of(found))
@@ -98,7 +98,7 @@ def _bind(arguments: argparse.Namespace, console: Console) -> int:
         raise Usage("the current directory no longer exists", hint="change to another directory") from None
     # A role of a terminal goes on to its next process.
     session = arguments.session and session_named(console, arguments.session, or_terminal=True)
-    if (found := _call(console, "bind", role=arguments.role, session=session, folder=folder)) is not None:
+    if (found := _call(console, "mail.role.bind", role=arguments.role, session=session, folder=folder)) is not None:
         console.text(f"{address_of(found)} is bound to {_holder(found)}")
         for one in found["taken_from"]:
             console.text(f"before it was session {shown(one['session'][:8])} on {shown(one['name'])}")
@@ -112,7 +112,7 @@ def _list(arguments: argparse.Namespace, console: Console) -> int:
 def _fetch(console: Console) -> tuple[Any, list[str]]:
     unheard: list[str] = []
     found: Any = console.call(
-        "role.list",
+        "mail.role.list",
         timeout_s=ANSWER_S,
         on_event=lambda event: unheard.extend(cast("list[str]", event.get("unheard", []))),
     )
@@ -150,14 +150,15 @@ def _bound_to(row: Mapping[str, Any]) -> str:
 
 
 def _free(arguments: argparse.Namespace, console: Console) -> int:
-    for row in (_call(console, "free", role=arguments.role, session=arguments.session) or {}).get("freed", ()):
+    found = _call(console, "mail.role.free", role=arguments.role, session=arguments.session)
+    for row in found["freed"] if found else ():
         console.text(f"{address_of(row)} is no longer bound to {_holder(row)}")
     return 0
 
 
 def _suggest(arguments: argparse.Namespace, console: Console) -> int:
     session = arguments.session and session_named(console, arguments.session)
-    if (found := _call(console, "suggest", session=session)) is not None:
+    if (found := _call(console, "mail.role.suggest", session=session)) is not None:
         print_table(
             console, ("ROLE", "WHY"), [(row["role"], row["why"]) for row in found], empty="the usual roles are taken"
         )

@@ -36,7 +36,7 @@ def _assign(arguments: argparse.Namespace, console: Console) -> int:
     elif not arguments.project or not (arguments.carry or arguments.lessons):
         raise Usage("a repository's id needs --project, and --carry or --lessons", hint="see: hivemesh status")
     args = {"folder": place, "project": arguments.project, "carry": arguments.carry, "lessons": arguments.lessons}
-    found: Any = console.call("project.assign", args)
+    found: Any = console.call("rule.assign", args)
     return console.show(found, _print_assigned)
 
 

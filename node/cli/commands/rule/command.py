@@ -179,7 +179,7 @@ def _quota_warnings(console: Console, lines: Sequence[str]) -> list[str]:
     limited = {rule.pairs.get("agent") for rule in rules if rule.action == "limit" and "quota" in rule.pairs}
     if not limited or not console.has_node():
         return []
-    status: Any = console.call("hold.status", {"here": True})
+    status: Any = console.call("fleet.holds", {"here": True})
     return [
         f"no quota of {agent} is known here, so under the quota limit its calls ask and its tasks wait. "
         "An API key has no quota, so remove the limit if you use one: see hivemesh spend limit --help"
@@ -398,7 +398,7 @@ def add_rules(lines: list[str], console: Console) -> Iterator[Any]:
 def _add_some(lines: list[str], console: Console) -> Any:
     if console.has_node():
         request = {"line": lines[0], "more": lines[1:], "folder": working_folder()}
-        return console.call("rules.add", request, on_event=console.show_event)
+        return console.call("rule.add", request, on_event=console.show_event)
     action, by = parse_rule_untrusted(lines[0]).action, "person"
     try:
         refuse_agents_here(f"rule add {action}", console.home)
@@ -414,7 +414,7 @@ def _add_some(lines: list[str], console: Console) -> Any:
 def remove_own_rule(line: str, console: Console) -> Any:
     """Remove a line of the setting, with the node up or down; returns the answer of ``rules remove``."""
     if console.has_node():
-        return console.call("rules.remove", {"line": line, "folder": None}, on_event=console.show_event)
+        return console.call("rule.remove", {"line": line, "folder": None}, on_event=console.show_event)
     refuse_agents_here("rule remove", console.home)
     with open_change(console) as outcome:
         remove_from_setting(console.home, "rules", line)
@@ -440,7 +440,7 @@ def _remove(arguments: argparse.Namespace, console: Console) -> int:
     if folder is None:
         outcome = remove_own_rule(row["rule"], console)
     elif console.has_node():
-        outcome = console.call("rules.remove", {"line": row["rule"], "folder": folder}, on_event=console.show_event)
+        outcome = console.call("rule.remove", {"line": row["rule"], "folder": folder}, on_event=console.show_event)
     else:
         refuse_agents_here("rule remove", home)
         end_rule(home.gate_dir, folder, row["rule"])
@@ -488,7 +488,7 @@ def _import(arguments: argparse.Namespace, console: Console) -> int:
     if not console.has_node():
         refuse_agents_here("rule import", console.home, creates=False)
     else:
-        console.call("rules.import")
+        console.call("rule.import")
     wanted = OWN_FILES if arguments.file is None else (arguments.file,)
     files = [path for name in wanted if os.path.exists(path := os.path.expanduser(name))]
     if not files:

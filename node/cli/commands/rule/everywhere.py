@@ -56,7 +56,7 @@ def change_everywhere(console: Console, add: Sequence[str] = (), remove: Sequenc
             )
     if console.has_node():
         found: Any = console.call(
-            "rules.everywhere", {"add": list(add), "remove": list(remove), "folder": working_folder()}
+            "rule.everywhere", {"add": list(add), "remove": list(remove), "folder": working_folder()}
         )
         return list(found)
     refuse_agents_here("rule everywhere", home)
@@ -71,7 +71,7 @@ def ask_machines(console: Console, lines: Sequence[str]) -> Machines:
     """Return where some lines for all machines hold."""
     if not console.has_node():
         return None
-    found: Any = console.call("rules.machines", {"lines": list(lines), "folder": working_folder()})
+    found: Any = console.call("rule.machines", {"lines": list(lines), "folder": working_folder()})
     return list(found)
 
 

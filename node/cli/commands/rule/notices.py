@@ -14,7 +14,7 @@ def register(parser: argparse.ArgumentParser) -> None:
 
 
 def _test(arguments: argparse.Namespace, console: Console) -> int:
-    found: Any = console.call("notify.test")
+    found: Any = console.call("rule.test.notices")
     if console.as_json:
         console.json(found)
     else:

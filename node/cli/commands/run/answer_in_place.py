@@ -96,7 +96,7 @@ class PromptsInPlace:
         if answer is None:
             return
         try:
-            self._console.call("answer", {"id": item["id"], "digest": item["digest"], **answer})
+            self._console.call("inbox.answer", {"id": item["id"], "digest": item["digest"], **answer})
         except NodeError as error:
             hint = error.hint
             if error.reason == "needs_yes":

@@ -164,7 +164,7 @@ def say_to_session(
     args["after_turn"] = after_turn
     if _agrees_to_resume(console, target):
         args["resume"] = True
-    found: Any = console.call("session.say", {**args, "text": text}, timeout_s=WAIT_S)
+    found: Any = console.call("say.session", {**args, "text": text}, timeout_s=WAIT_S)
     console.show(found, _print_said)
     if not args["typed"]:
         console.note("a script's words go as a note; to make them your prompt, add --as-prompt")
@@ -179,7 +179,7 @@ def _wait_arrival(console: Console, sent: Any) -> Any:
     args = {"node": sent["node"], "message": sent["message"]}
     while sent["state"] == "handed":
         time.sleep(LOOK_S)
-        found: Any = console.call("session.say.list", args, timeout_s=WAIT_S)
+        found: Any = console.call("say.list", args, timeout_s=WAIT_S)
         if not found["messages"]:
             console.note("its machine no longer follows the message; see hivemesh logs")
             return sent
@@ -196,7 +196,7 @@ def _agrees_to_resume(console: Console, target: Target) -> bool:
         return False
     if any(action["do"] == "say" and action["refused"] for action in target.row.get("actions", ())):
         return False
-    status: Any = console.call("hold.status", {"brief": True})
+    status: Any = console.call("fleet.holds", {"brief": True})
     if not any(hold["session"] == target.session for hold in status["holds"]):
         return False
     return console.ask(shown(f"The {target.label} is paused. Resume it with this message?"), default=True)
@@ -218,7 +218,7 @@ def _print_said(console: Console, found: Any) -> None:
 def list_messages(console: Console, session: str | None) -> int:
     """Print the messages that wait, for all sessions or for one."""
     named = session and session_named(console, session)
-    found: Any = console.call("session.say.list", {"session": named}, timeout_s=WAIT_S)
+    found: Any = console.call("say.list", {"session": named}, timeout_s=WAIT_S)
     warn_unheard(console, found["unheard"], "messages that wait")
     if console.as_json:
         console.json(found["messages"])
@@ -235,5 +235,5 @@ def drop_message(console: Console, message: str | None) -> int:
     """Delete a message that waits."""
     if not message:
         raise Usage("say drop: the id of a message is missing", hint="hivemesh say list")
-    found: Any = console.call("session.say.drop", {"message": message}, timeout_s=WAIT_S)
+    found: Any = console.call("say.drop", {"message": message}, timeout_s=WAIT_S)
     return console.show_text(found, shown(f"dropped {found['message']}: {found['text']}"))

@@ -168,7 +168,7 @@ def _pause_fields(console: Console, state: replies.Session) -> Iterator[tuple[st
     if "at_limit" in state["health"]:
         yield "paused", console.advice("by a spending limit; to allow more: hivemesh inbox")
     with suppress(MeshError):
-        held: Any = console.call("hold.status", {"brief": True})
+        held: Any = console.call("fleet.holds", {"brief": True})
         for hold in held["holds"]:
             if hold["session"] == state["session"]:
                 yield "paused", f"by {hold['by']}" + (f": {hold['reason']}" if hold["reason"] else "")

@@ -11,7 +11,7 @@ def register(parser: argparse.ArgumentParser) -> None:
     """Declare ``session pause``."""
     declare_resume(parser)
     parser.add_argument("--reason", metavar="TEXT", help="shown to the agent, and in lists")
-    parser.set_defaults(word="on")
+    parser.set_defaults(operation="hold.on")
 
 
 def declare_resume(parser: argparse.ArgumentParser) -> None:
@@ -20,7 +20,7 @@ def declare_resume(parser: argparse.ArgumentParser) -> None:
     parser.add_argument(
         "session", metavar="SESSION", type=_not_empty, help="a session or its terminal, as a list prints it"
     )
-    parser.set_defaults(word="off")
+    parser.set_defaults(operation="fleet.release")
 
 
 def _not_empty(name: str) -> str:

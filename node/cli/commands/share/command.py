@@ -89,7 +89,7 @@ def _watch(arguments: argparse.Namespace, console: Console) -> int:
         "name": arguments.name,
         "tool_output": arguments.tool_output,
     }
-    found: Any = console.call("share.watch", asked, on_event=console.show_event)
+    found: Any = console.call("share.add.watch", asked, on_event=console.show_event)
     console.show(found, _print_link)
     if found["further"]:
         console.warn(shown(f"warning: the address works only here, because {found['further']}"))
@@ -121,7 +121,7 @@ def _share(arguments: argparse.Namespace, console: Console) -> int:
             hint="hivemesh share add PROJECT --with PERSON, hivemesh share add ID --watch 1h, or: hivemesh share list",
         )
     found: Any = console.call(
-        "share",
+        "share.add",
         {"project": arguments.subject, "person": arguments.person, "see": arguments.see, "folder": working_folder()},
         on_event=console.show_event,
     )
@@ -156,7 +156,7 @@ def _print_shared(console: Console, found: Any) -> None:
 
 def _unshare(arguments: argparse.Namespace, console: Console) -> int:
     try:
-        found: Any = console.call("unshare", {"project": arguments.subject, "person": arguments.person})
+        found: Any = console.call("share.remove", {"project": arguments.subject, "person": arguments.person})
     except MeshError as error:
         if error.kind != Usage.kind:
             raise

@@ -73,7 +73,7 @@ def _new(arguments: argparse.Namespace, console: Console) -> int:
             hint="leave it out, and later: hivemesh terminal attach ID",
         )
     if arguments.role:
-        console.call("role.bind", {"role": arguments.role, "check": True})
+        console.call("mail.role.bind", {"role": arguments.role, "check": True})
     found = _fork(arguments, console) if arguments.fork else _open(arguments, console)
     if arguments.role:
         found["role"] = _bind_role(console, arguments.role, found)
@@ -113,7 +113,7 @@ def _print_opened(console: Console, found: Any, arguments: argparse.Namespace) -
 def _bind_role(console: Console, role: str, terminal: dict[str, Any]) -> str:
     try:
         bound: Any = console.call(
-            "role.bind", {"role": role, "session": terminal["terminal"], "node": terminal["node"]}, timeout_s=None
+            "mail.role.bind", {"role": role, "session": terminal["terminal"], "node": terminal["node"]}, timeout_s=None
         )
     except NodeError as fault:
         fault.hint = (

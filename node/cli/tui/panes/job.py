@@ -274,7 +274,7 @@ class JobPane(ListPane):
             self.tell("not approved: read it to its end first (Space)", error=True)
         else:
             args = {"id": gate["id"], "digest": gate["digest"], "answer": "allow", "verb": "approve"}
-            self.confirm("Approve this?", partial(self._send, "answer", args), "enter")
+            self.confirm("Approve this?", partial(self._send, "inbox.answer", args), "enter")
 
     def _send(self, operation: str, args: Mapping[str, Any]) -> None:
         self._page = None

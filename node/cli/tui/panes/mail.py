@@ -136,7 +136,8 @@ class MailPane(ListPane):
         call = self.client.call
         if self._tab == "roles":
             return {
-                f"{row['node']} {address_of(row)} {row['session']} {row['by']}": row for row in await call("role.list")
+                f"{row['node']} {address_of(row)} {row['session']} {row['by']}": row
+                for row in await call("mail.role.list")
             }, away_names(await call(replies.PEERS, {"members": True}))
         if self._tab == "claims":
             found = await call("claim.list")
@@ -144,7 +145,7 @@ class MailPane(ListPane):
                 row["claim"] or f"{row['node']} {row['session']} {row['paths']}": row for row in found["claims"]
             }, found["unheard"]
         sent, found = (
-            await call("mail.sent", {"limit": MESSAGES_MAX}),
+            await call("mail.list.sent", {"limit": MESSAGES_MAX}),
             await call("mail.read", {"all": True, "peek": True, "limit": MESSAGES_MAX}),
         )
         messages = sorted((*found["messages"], *sent["messages"]), key=lambda row: row["created_at"], reverse=True)
@@ -188,10 +189,10 @@ class MailPane(ListPane):
             go = Act("open", {"node": row["node"], "session": row["session"]})
             yield Command("enter", "Open its session", partial(self.post_message, go), "open")
         if self._tab == "claims":
-            free = partial(self._confirm, f"free the claim of {_who(row)}", "claim.free", {"claim": row["claim"]})
+            free = partial(self._confirm, f"free the claim of {_who(row)}", "claim.remove", {"claim": row["claim"]})
         else:
             role = address_of(row)
-            free = partial(self._confirm, f"free {role}", "role.free", {"role": role})
+            free = partial(self._confirm, f"free {role}", "mail.role.free", {"role": role})
             yield Command("say", f"Write to {role}", partial(self._write, role, role), "write")
         yield Command("kill", "Free it", free, "free")
 
@@ -215,7 +216,7 @@ class MailPane(ListPane):
         rows = await self.client.call(replies.FLEET, {"own": True, "without_git": True})
         running = targets_of(row for row in rows if row["status"] != "ended")
         found = [one for one in running if one.has_name(name) and (not machine or one.is_on(machine))]
-        if not found or any(row["role"] == typed for row in await self.client.call("role.list")):
+        if not found or any(row["role"] == typed for row in await self.client.call("mail.role.list")):
             return typed
         if len(found) > 1:
             raise Usage(f"several terminals are called {name}", hint=f"name one, such as {found[0].machine}:{name}")

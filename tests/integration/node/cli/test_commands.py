@@ -412,7 +412,7 @@ def test_watching_on_a_terminal_draws_anew_and_ctrl_c_ends_it(tmp_path, ctrl_c_h
 
 def test_an_answer_is_bound_to_the_digest_of_what_the_inbox_showed(tmp_path):
     inbox = [WAITING, {**WAITING, "id": "wait-22", "digest": "other"}]
-    with FakeDaemon(find_home(str(tmp_path), {}), {"inbox": inbox, "answer": {}}) as daemon:
+    with FakeDaemon(find_home(str(tmp_path), {}), {"inbox": inbox, "inbox.answer": {}}) as daemon:
         ran = call_here(tmp_path, "inbox", "answer", "wait-2", "allow")
         assert ran.code == 0
         assert daemon.asked[-1] == ("answer", {"id": "wait-22", "answer": "allow", "digest": "other"})
@@ -421,7 +421,7 @@ def test_an_answer_is_bound_to_the_digest_of_what_the_inbox_showed(tmp_path):
         assert call_here(tmp_path, "allow", "wait").code == 2, "two begin so"
         assert call_here(tmp_path, "allow", "else").code == 2, "as every id that nothing has"
         assert call_here(tmp_path, "inbox", "answer", "wait-2", "").code == 2
-        digests = [args["digest"] for verb, args in daemon.asked if verb == "answer"]
+        digests = [args["digest"] for verb, args in daemon.asked if verb == "inbox.answer"]
         assert digests == ["other", WAITING["digest"], "0" * 64], "an id without an open item allows nothing"
 
 
@@ -498,7 +498,7 @@ def test_words_become_the_arguments_the_node_checks(tmp_path, monkeypatch):
             ("lesson show -- les", "lesson.show", {"lesson": "les"}),
             (
                 "deny wait-1 --always --reason 'not now'",
-                "answer",
+                "inbox.answer",
                 {"id": "wait-1", "answer": "deny", "digest": "d1g3st", "always": True, "reason": "not now"},
             ),
         ]:
@@ -770,7 +770,7 @@ def test_the_inbox_says_whole_who_wants_what_and_what_would_run(tmp_path):
         with_offers({**WAITING, "what": what, "command": command, "complete": False}),
         {**WAITING, "id": "wait-2", "complete": True},
     ]
-    with FakeDaemon(find_home(str(tmp_path), {}), EMPTY | {"inbox": items, "answer": {}}):
+    with FakeDaemon(find_home(str(tmp_path), {}), EMPTY | {"inbox": items, "inbox.answer": {}}):
         lines = call_here(tmp_path, "inbox").out.splitlines()
         assert lines[0].split() == ["ID", "KIND", "MACHINE", "SINCE"]
         assert lines[2:4] == [f"    {what}", f"    $ {command}"]

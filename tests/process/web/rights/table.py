@@ -121,17 +121,18 @@ ROUTES: dict[str, dict[str, object] | Apart] = {
 OPERATIONS: dict[str, dict[str, object] | Apart] = {
     **_rows(
         """
-        access.list apply apply.artifacts cancel claim.free claim.keeper claim.list config.get diff diff.text doctor
-        fleet hive.lessons hold.status inbox inbox.hooks input invite.list invite.state job.cancel job.diff job.follow
+        access.list apply apply.artifacts cancel claim.keeper claim.list claim.remove config.get diff diff.text doctor
+        fleet fleet.holds hive.lessons inbox inbox.hooks input invite.list invite.state job.cancel job.diff job.follow
         job.idle job.list job.models job.pr.list job.profile.reject job.profile.show job.show job.stats
         lesson.list.prompt lesson.share.people lesson.show lesson.status lesson.status.counts logs machine.cluster.list
         machine.connect.list machine.key.approve.plan machine.key.promote.plan machine.key.rotate.plan machine.key.show
-        machine.remove.plan machine.trust mail.ack mail.read mail.sent mail.show mail.subscribe mail.take mesh.show
-        metrics output.wait peers projects role.agents role.free role.list role.show role.suggest rule.list.accepted
-        rule.log rule.mode.show rule.suggest.new rule.suggest.project rule.test rule.test.lessons rules.machines
-        run.follow run.machines run.names self.disk self.events session.changes session.context session.conversation
-        session.diff session.recent session.show session.turns session.wait share.list spend status task task.retry
-        tasks terminal.kill terminal.remove terminal.screen terminal.worktrees topology wait work.task workers
+        machine.remove.plan machine.trust mail.ack mail.list.sent mail.read mail.role.free mail.role.list
+        mail.role.suggest mail.show mail.subscribe mail.take mesh.show metrics output.wait peers projects role.agents
+        role.show rule.list.accepted rule.log rule.machines rule.mode.show rule.suggest.new rule.suggest.project
+        rule.test rule.test.lessons run.follow run.machines run.names self.disk self.events session.changes
+        session.context session.conversation session.diff session.recent session.show session.turns session.wait
+        share.list spend status task task.retry tasks terminal.kill terminal.remove terminal.screen terminal.worktrees
+        topology wait work.task workers
         """
     ),
     # An agent's own hook checks the commands that it gives to these.
@@ -140,9 +141,9 @@ OPERATIONS: dict[str, dict[str, object] | Apart] = {
     "rule.mode.propose": {"mode": "off"},
     "hold.on": {"reason": TEXT},
     "mail.send": {"to": "person", "text": TEXT},
-    "query.ask": {"project": "shop", "question": "content"},
-    "role.bind": {"role": TEXT},
-    "rules.add": {"lines": ["allow path=asked.txt"]},
+    "share.index.ask": {"project": "shop", "question": "content"},
+    "mail.role.bind": {"role": TEXT},
+    "rule.add": {"lines": ["allow path=asked.txt"]},
     "session.search": {"text": "content"},
     "work.ask_human": {"question": TEXT},
     "work.ask_project": {"project": "shop", "question": "content"},

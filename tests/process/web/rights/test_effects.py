@@ -110,7 +110,7 @@ class CallingAgent:
         def is_done() -> bool:
             for item in ask(scene.mini, "inbox"):
                 if item["kind"] == "task" and "terminal.new" in calls:  # An agent's terminal needs a person's yes.
-                    ask(scene.mini, "answer", id=item["id"], digest=item["digest"], answer="allow")
+                    ask(scene.mini, "inbox.answer", id=item["id"], digest=item["digest"], answer="allow")
             return done.exists()
 
         scene.wait("the agent has called", is_done)
@@ -215,7 +215,7 @@ def test_codex_carries_out_a_plan_only_for_both_consents(scene: Scene):
         "Implement the plan.": f"DO {DENIED_COMMAND}\nSAY carried out",
     }
     ask(
-        scene.laptop, "session.say", node=scene.mini.id, agent="codex", session=session, text="/plan Think.", typed=True
+        scene.laptop, "say.session", node=scene.mini.id, agent="codex", session=session, text="/plan Think.", typed=True
     )
     item = scene.item(command="Long way", mode="dialog")
     assert first_to_answer(scene, "relay", item, {"answer": "deny", "reason": "Shorter."}) == "say"

@@ -104,4 +104,4 @@ def test_an_item_whose_id_imitates_a_session_does_not_get_its_answer(daemon: Fak
         assert "make deploy" in terminal.text
         terminal.say("n\n")
         assert terminal.end() == 5
-    assert "answer" not in dict(daemon.asked)
+    assert "inbox.answer" not in dict(daemon.asked)

@@ -37,7 +37,7 @@ async def listed(laptop: Laptop, agent_of: str | None = None, **args: object) ->
 
 async def answer(laptop: Laptop, word: str = "allow", **args: object) -> object:
     item = laptop.core.items()[-1]
-    return await laptop.handlers.answer(Call("answer", {"id": item.text_id, "answer": word, **args}))
+    return await laptop.handlers.answer(Call("inbox.answer", {"id": item.text_id, "answer": word, **args}))
 
 
 async def publish(author: Machine, reader: Machine, body: WaitingBody) -> None:
@@ -46,7 +46,7 @@ async def publish(author: Machine, reader: Machine, body: WaitingBody) -> None:
 
 def test_agents_neither_answer_nor_remove_rules() -> None:
     open_to_agents = {str(one.name) for one in (*INBOX.operations, *RULES.operations) if one.agents != "refused"}
-    assert open_to_agents == {"inbox", "inbox.hooks", "rules.add"}
+    assert open_to_agents == {"inbox", "inbox.hooks", "rule.add"}
 
 
 async def test_an_agent_sees_no_secret_no_file_no_digest_and_no_other_project(laptop: Laptop) -> None:

@@ -46,7 +46,7 @@ def callers(tmp_path) -> Callers:
 
 def test_an_agent_keeps_the_project_in_which_it_began_and_is_told_from_a_namesake(callers: Callers):
     with pytest.raises(Refused):
-        callers.admit(Call("share", {}))
+        callers.admit(Call("share.add", {}))
     callers.watcher.bodies.append(replace(BODY, session="namesake", repository="r2"))
     agent = callers.admit(Call("fleet", {}))
     assert (agent.project, agent.repository, agent.sure_sessions) == ("shop", "r1", {BODY.session})

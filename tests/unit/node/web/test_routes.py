@@ -38,9 +38,9 @@ WITHOUT_ALWAYS = {
 
 async def answer(web: Web, token: Any, item: dict[str, Any], word: str = "allow") -> Any:
     web.replies["inbox"] = [{"id": "i", "kind": "permission", **item}]
-    web.replies["answer"] = {"id": "i"}
+    web.replies["inbox.answer"] = {"id": "i"}
     await web.ask("POST /api/inbox/{id}", token, id="i", answer=word, digest="d")
-    return web.args_of("answer")[-1]
+    return web.args_of("inbox.answer")[-1]
 
 
 def test_each_route_needs_the_right_of_its_effect(web: Web) -> None:
@@ -99,7 +99,7 @@ async def test_an_agent_gets_neither_all_events_nor_a_terminal_nor_a_folder_of_i
 async def test_a_phone_gives_no_answer_beyond_its_rights(web: Web) -> None:
     with pytest.raises(Refused, match="a phone cannot give this answer"):
         await answer(web, PHONE, {"kind": "proposal"})
-    assert web.args_of("answer") == []
+    assert web.args_of("inbox.answer") == []
     assert (await answer(web, PHONE, {}))["no_wake"]
     assert (await answer(web, PHONE, {"kind": "proposal"}, "deny"))["limited"]
     assert await answer(web, PAGE, {"kind": "proposal"}, "deny") == {
@@ -136,7 +136,7 @@ async def test_only_the_page_types_and_only_a_manager_resumes_by_a_message(web: 
     for token in (token_of("device", "say"), token_of("device", "say", "start", way=VIA_RELAY), PAGE):
         await web.ask(SAY, token, session="s", text="go on", resume=True)
     sent = [
-        [args.get(name) for name in ("typed", "resume", "phone", "full_control")] for args in web.args_of("session.say")
+        [args.get(name) for name in ("typed", "resume", "phone", "full_control")] for args in web.args_of("say.session")
     ]
     assert sent == [[False, None, None, None], [False, None, "relayed", False], [True, True, None, None]]
     web.replies["session.show"] = {"state": SESSION | {"shared_by": "ben"}}
@@ -173,7 +173,7 @@ async def test_a_phone_without_the_right_to_manage_only_pauses(web: Web) -> None
         await web.ask("POST /api/stop", token_of("device", "choose"), now=now)
     plain, asked_for_now = web.args_of("hold.on")
     assert (asked_for_now, plain["phone"]) == (plain, "a")
-    assert web.args_of("hold.off") == web.args_of("cancel") == []
+    assert web.args_of("fleet.release") == web.args_of("cancel") == []
 
 
 async def test_only_the_page_that_opened_a_terminal_types_into_it(web: Web) -> None:
@@ -206,17 +206,17 @@ async def test_what_a_phone_left_waiting_is_withdrawn_when_it_loses_the_right(we
         await trio.lowlevel.checkpoint()
         return message
 
-    web.handlers["session.say"] = say
+    web.handlers["say.session"] = say
     web.replies["session.show"] = {"state": SESSION}
-    web.replies["session.say.list"] = {"messages": [message]}
+    web.replies["say.list"] = {"messages": [message]}
     phone = await web.pair("say")
     with trio.CancelScope() as caller:
         await web.ask(SAY, phone, session="s", text="go on")
     await answer(web, phone, {"mode": "pass"})
     await web.tokens.set_consents(phone, {"say": False})
-    assert (web.args_of("session.say.drop"), len(web.args_of("answer"))) == ([{"message": "m", "node": "n"}], 1)
+    assert (web.args_of("say.drop"), len(web.args_of("inbox.answer"))) == ([{"message": "m", "node": "n"}], 1)
     await web.tokens.revoke(phone.id)
-    assert web.args_of("answer")[1:] == [{"id": "i", "node": "", "answer": "deny", "limited": True}]
+    assert web.args_of("inbox.answer")[1:] == [{"id": "i", "node": "", "answer": "deny", "limited": True}]
 
 
 async def test_a_revocation_waits_for_a_task_that_is_being_made_and_cancels_it(web: Web) -> None:
@@ -253,9 +253,9 @@ async def test_a_command_from_a_phone_that_may_not_type_is_not_sent_as_a_message
     phone = token_of("device", "say")
     with pytest.raises(Refused, match="cannot be run"):
         await web.ask(SAY, phone, session="s", text="/clear")
-    assert web.args_of("session.say") == []
+    assert web.args_of("say.session") == []
     await web.ask(SAY, phone, session="s", text="/clear", as_text=True)
-    assert [args["typed"] for args in web.args_of("session.say")] == [False]
+    assert [args["typed"] for args in web.args_of("say.session")] == [False]
 
 
 async def test_a_session_that_cannot_be_stopped_gets_no_pause(web: Web) -> None:

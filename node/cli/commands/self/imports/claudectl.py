@@ -143,7 +143,7 @@ def _listed(console: Console, may_start: bool, operation: str) -> Any:
             ensure_node(console)
         else:
             console.note(
-                f"the node is down, so its {'roles' if operation == 'role.list' else 'lessons'} are not compared"
+                f"the node is down, so its {'roles' if operation == 'mail.role.list' else 'lessons'} are not compared"
             )
     return console.call(operation, timeout_s=60) if console.has_node() else []
 
@@ -291,14 +291,14 @@ def _role(console: Console, listed: Listing, name: str, selector: str) -> Item:
     folder = os.path.realpath(folder)
     text, bound = (
         f"sessions in {folder} are {role}",
-        {row["role"] for row in listed("role.list") if row["cwd"] == folder},
+        {row["role"] for row in listed("mail.role.list") if row["cwd"] == folder},
     )
     if role in bound:
         return Item("role", origin, text)
 
     def write() -> None:
         ensure_node(console)
-        console.call("role.bind", {"role": role, "folder": folder}, timeout_s=60)
+        console.call("mail.role.bind", {"role": role, "folder": folder}, timeout_s=60)
 
     command = console.advice("hivemesh mail role bind ") + shlex.join([role, "--cwd", folder])
     return Item(

@@ -32,7 +32,7 @@ def _import(arguments: argparse.Namespace, console: Console) -> int:
     if not console.has_node():
         refuse_agents_here("self import", console.home, creates=False)
     else:
-        console.call("rules.import")
+        console.call("rule.import")
     plan: Plan = arguments.plan(arguments, console)
     items = _distinct(plan.items)
     states = [

@@ -22,7 +22,7 @@ def ask_node(arguments: argparse.Namespace, console: Console) -> dict[str, Any]:
     except BadQuestion as error:
         raise Usage(error.message, hint=error.hint) from None
     args = {"project": arguments.project, "node": arguments.node, "question": asked.text, "limit": asked.limit}
-    found: Any = console.call("query.ask", args | {"also": list(asked.also)})
+    found: Any = console.call("share.index.ask", args | {"also": list(asked.also)})
     if found["stale"] and not console.as_json:
         console.note(
             shown(

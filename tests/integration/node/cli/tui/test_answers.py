@@ -57,7 +57,7 @@ async def test_a_digit_takes_its_choice_and_prose_has_no_marks(view: str):
         assert not {"|", ">"} & set(text_of(app))
         assert "2 ●" not in text_of(app)
         await press_at(app, "2", time.monotonic() + 60)
-        assert (await asked(app, "answer"))["choices"] == ["2"]
+        assert (await asked(app, "inbox.answer"))["choices"] == ["2"]
 
 
 @VIEWS
@@ -72,11 +72,11 @@ async def test_only_the_first_second_and_a_held_key_are_refused(view: str):
         while at_s < time.monotonic() + 2:
             await press_at(app, "y", at_s)
             at_s += 0.6
-        assert not app.client.asked("answer")
+        assert not app.client.asked("inbox.answer")
         app.client.push("inbox", [item(ASKING, "pwd")])
         await shows(app, "$ pwd")
         await press_at(app, "y", at_s + 60)
-        assert (await asked(app, "answer"))["digest"] == "digest-pwd"
+        assert (await asked(app, "inbox.answer"))["digest"] == "digest-pwd"
 
 
 @VIEWS
@@ -94,7 +94,7 @@ async def test_a_request_that_came_behind_a_dialog_has_its_first_second_afterwar
         await press(app, "escape")
         await press_at(app, "y", pressed_s)
         await shows(app, "has only just appeared")
-        assert not app.client.asked("answer")
+        assert not app.client.asked("inbox.answer")
 
 
 @VIEWS
@@ -113,10 +113,10 @@ async def test_any_action_of_an_item_has_a_number_and_is_in_the_menu(view: str, 
             await press(app)
             await press(app, *keys)
             await shows(app, "y yes")
-            assert len(app.client.asked("answer")) == number
+            assert len(app.client.asked("inbox.answer")) == number
             await press(app, "y")
-            await until("it is sent", lambda number=number: len(app.client.asked("answer")) > number)
-            assert app.client.asked("answer")[-1] == {"id": "item-ls", "digest": str(number), **send}
+            await until("it is sent", lambda number=number: len(app.client.asked("inbox.answer")) > number)
+            assert app.client.asked("inbox.answer")[-1] == {"id": "item-ls", "digest": str(number), **send}
 
 
 @on_asyncio

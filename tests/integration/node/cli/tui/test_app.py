@@ -225,14 +225,14 @@ async def test_text_for_a_form_that_is_refused_never_becomes_commands():
             await press(app, "enter")
         assert not app.client.asked("terminal.kill")
         await press(app, "home", "j", "n", *"no", "enter")
-        assert await asked(app, "answer") == {"id": "item-ls", "digest": "digest-ls", "answer": "deny", "reason": "no"}
+        assert await asked(app, "inbox.answer") == {"id": "item-ls", "digest": "digest-ls", "answer": "deny", "reason": "no"}
 
 
 @on_asyncio
 async def test_an_answer_from_the_list_shows_the_remark_of_the_node_also_for_a_long_command():
     asking = row("a", "needs_you")
     async with screen(state_of(asking, inbox=(item(asking, "ls " * 200),))) as app:
-        app.client.answers["answer"] = {"line": None, "note": "the reason was not passed on"}
+        app.client.answers["inbox.answer"] = {"line": None, "note": "the reason was not passed on"}
         await press(app, "n", *"no", "enter")
         await shows(app, "denied", "the reason was not", "passed on")
 
@@ -245,15 +245,15 @@ async def test_denying_a_dialog_of_a_terminal_asks_for_no_reason():
         await shows(app, 'Deny "Run it?" on laptop?')
         assert "reason" not in text_of(app)
         await press(app, "enter")
-        assert (await asked(app, "answer"))["answer"] == "deny"
+        assert (await asked(app, "inbox.answer"))["answer"] == "deny"
 
 
 @on_asyncio
 async def test_compact_is_a_persons_message():
     async with screen(state_of(row("a", "your_turn"))) as app:
-        app.client.answers["session.say"] = {"state": "delivered", "reason": None}
+        app.client.answers["say.session"] = {"state": "delivered", "reason": None}
         await press(app, *by_menu("compact"), "y")
-        sent = await asked(app, "session.say")
+        sent = await asked(app, "say.session")
         assert (sent["text"], sent["typed"]) == ("/compact", True)
 
 
@@ -273,12 +273,12 @@ async def test_a_key_allows_only_a_request_that_has_been_shown_in_full(monkeypat
             await press(app, "y")
             assert type(app.pane).__name__ == "InboxPane"
             await press(app, B, "t")
-        assert not app.client.asked("answer")
+        assert not app.client.asked("inbox.answer")
         app.client.push("inbox", [item(asking, "pwd")])
         await shows(app, "$ pwd")
         app.state.inbox = [item(asking, "not drawn yet")]
         app.asker.answers.command_for("allow", time.monotonic()).run()
-        assert await asked(app, "answer") == {"id": "item-pwd", "digest": "digest-pwd", "answer": "allow"}
+        assert await asked(app, "inbox.answer") == {"id": "item-pwd", "digest": "digest-pwd", "answer": "allow"}
 
 
 @on_asyncio
@@ -474,7 +474,7 @@ async def test_a_hold_needs_a_yes_and_stands_in_the_bottom_line():
     async with screen(state_of(row("a"))) as app:
         machines = [{"name": "mini", "state": "unheard"}]
         app.client.answers["hold.on"] = lambda _: {"holds": [{"scope": "fleet"}], "machines": machines}
-        app.client.answers["hold.off"] = lambda _: {
+        app.client.answers["fleet.release"] = lambda _: {
             "holds": [{"scope": "project", "project": "shop"}],
             "machines": [],
             "starting": 2,
@@ -486,7 +486,7 @@ async def test_a_hold_needs_a_yes_and_stands_in_the_bottom_line():
         await shows(app, " HELD ", "not heard of: mini")
         await press(app, B, "H", "y")
         await shows(app, " HELD shop ", "tasks that start: 2")
-        assert app.client.asked("hold.off") == [{"wide": True}]
+        assert app.client.asked("fleet.release") == [{"wide": True}]
 
 
 @on_asyncio

@@ -84,7 +84,7 @@ async def test_a_problem_says_what_happened_and_is_only_dismissed():
     state = state_of(inbox=(problem,))
     assert [entry.name for entry in entries(state, View(), NOW_S, 300)] == ["Needs you", "Claude Code ran unguarded"]
     app = app_of(state)
-    app.client.answers["answer"] = {"note": None}
+    app.client.answers["inbox.answer"] = {"note": None}
     async with app.run_test(size=(80, 24)):
         await shows(app, "n dismisses", "n dismiss ")
         assert "allow" not in text_of(app)
@@ -220,7 +220,7 @@ async def test_forms_offer_no_relay_and_no_folder_that_only_a_sandbox_has(tmp_pa
 @pytest.mark.parametrize(
     ("operation", "keys", "sent"),
     [
-        ("session.say", ("i", *"hi"), {"text": "hi", "typed": True}),
+        ("say.session", ("i", *"hi"), {"text": "hi", "typed": True}),
         ("terminal.new", ("c", "right", "up", *"hi"), {"agent": "claude", "prompt": "hi"}),
         ("job.start", ("g", *"hi", "shift+tab", *"$2.50"), {"text": "hi", "budget_usd": 2.5}),
         ("job.start", ("g", *"hi", "shift+tab", *"2,5"), {"budget_usd": 2.5}),
@@ -296,11 +296,11 @@ async def test_an_agent_that_shows_a_dialog_before_its_first_prompt_gets_true_ad
 async def test_the_notice_of_a_queued_message_follows_it(monkeypatch, end: list[dict[str, Any]], text: str):
     monkeypatch.setattr("node.cli.tui.actions.QUEUED_S", 0.02)
     app, queued = app_of(state_of(row("a"))), {"message": "m", "state": "queued", "reason": "it is working"}
-    app.client.answers |= {"session.say": queued, "session.say.list": {"messages": [queued]}}
+    app.client.answers |= {"say.session": queued, "say.list": {"messages": [queued]}}
     async with app.run_test(size=(80, 24)):
         await press(app, "i", *"hi", "enter")
         await shows(app, "queued: your message")
-        app.client.answers["session.say.list"] = {"messages": end}
+        app.client.answers["say.list"] = {"messages": end}
         await shows(app, text)
 
 

@@ -131,7 +131,7 @@ async def test_an_answer_that_was_begun_stays_bound_to_the_item_that_was_shown(t
             await trio.sleep(0.02)
 
     home = find_home(str(tmp_path), {})
-    with FakeDaemon(home, {"inbox": inbox, "answer": {"line": None, "note": None}}) as daemon:
+    with FakeDaemon(home, {"inbox": inbox, "inbox.answer": {"line": None, "note": None}}) as daemon:
         async with hosting(InboxPane(NodeClient(home))) as host:
             await host.sees("$ make")
             await host.press("1", late_s=60)
@@ -139,7 +139,7 @@ async def test_an_answer_that_was_begun_stays_bound_to_the_item_that_was_shown(t
             await host.sees("$ rm -rf .")
             await host.press("y", late_s=60)
             await host.told("allowed")
-        assert [args for verb, args in daemon.asked if verb == "answer"] == [
+        assert [args for verb, args in daemon.asked if verb == "inbox.answer"] == [
             {"id": ITEM["id"], "digest": "1", "answer": "allow", "always": True}
         ]
 
@@ -288,7 +288,7 @@ async def test_choosing_changes_for_a_plan_asks_for_them(tmp_path):
         await trio.sleep_forever()
 
     home = find_home(str(tmp_path), {})
-    with FakeDaemon(home, {"inbox": inbox, "answer": {"line": None, "note": None}}) as daemon:
+    with FakeDaemon(home, {"inbox": inbox, "inbox.answer": {"line": None, "note": None}}) as daemon:
         async with hosting(InboxPane(NodeClient(home))) as host:
             await host.sees("[2] changes")
             await host.press("2", "enter", "2", *"less", "enter", late_s=60)
@@ -299,6 +299,6 @@ async def test_choosing_changes_for_a_plan_asks_for_them(tmp_path):
             await host.sees("Enter yes")
             await host.press("enter")
             await host.told("allowed")
-        answers = [args for verb, args in daemon.asked if verb == "answer"]
+        answers = [args for verb, args in daemon.asked if verb == "inbox.answer"]
         assert [args["answer"] for args in answers] == ["choose", "allow"]
         assert (answers[0]["choices"], answers[0]["words"]) == (["2"], ["less"])

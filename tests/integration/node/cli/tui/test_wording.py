@@ -77,7 +77,7 @@ async def test_a_delegated_agents_task_leads_to_its_conversation_and_back():
 async def test_an_open_diff_follows_its_session_and_mail_takes_the_name_of_a_terminal():
     api = row("api", actions=[{"do": "show", "label": "Show", "refused": None}])
     app, changes = app_of(state_of(api)), {"diff": "+before", "notes": [], "cut": False}
-    app.client.answers |= {name: {"messages": [], "unheard": []} for name in ("mail.sent", "mail.read")}
+    app.client.answers |= {name: {"messages": [], "unheard": []} for name in ("mail.list.sent", "mail.read")}
     sent = {"state": "arrived", "to": "x", "to_session": True, "reason": None}
     app.client.answers |= {"session.changes": changes, "fleet": [api], "mail.send": sent}
     async with app.run_test(size=(80, 24)):

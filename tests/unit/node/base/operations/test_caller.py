@@ -196,7 +196,7 @@ def test_privileged_operations_are_refused_and_the_others_are_told_the_agent(tmp
     guard.admit(OPERATIONS["status"], {}, 5, lambda: pytest.fail("asked for nothing"))
     assert {
         "invite",
-        "answer",
+        "inbox.answer",
         "share.add.outsider",
         "share.remove.outsider",
         "config.set",

@@ -63,7 +63,11 @@ NEED_A_YES = {
     ),
     "rule drill": ({"rule.drill": Once(refusal("needs_yes"))}, "rule.drill", {"confirmed": "refused"}),
     "allow api": (ASKING, "answer", {"answer": "allow", "digest": "d1"}),
-    "inbox answer iiii secret": (ASKING | {"answer": Once(refusal("needs_yes"))}, "answer", {"secret": True}),
+    "inbox answer iiii secret": (
+        ASKING | {"inbox.answer": Once(refusal("needs_yes"))},
+        "inbox.answer",
+        {"secret": True},
+    ),
 }
 """By command line: the node's replies, and the operation and arguments that follow a yes."""
 NAME_THEIR_EFFECT = {
@@ -165,7 +169,7 @@ def test_stop_ends_running_commands_only_after_a_persons_yes(user: User):
 
 
 def test_the_words_of_a_script_are_no_prompt_and_end_no_pause(user: User):
-    paused = {"fleet": [ASKING["fleet"][0] | {"health": ["paused"]}], "hold.status": {"holds": [{"session": "s" * 26}]}}
+    paused = {"fleet": [ASKING["fleet"][0] | {"health": ["paused"]}], "fleet.holds": {"holds": [{"session": "s" * 26}]}}
     sent = user.run("say api hello --yes", paused).args
     assert not sent["typed"]
     assert "resume" not in sent

@@ -78,12 +78,12 @@ class Host:
 ASKING = {
     "kill": "terminal.kill",
     "restart": "terminal.restart",
-    "compact": "session.say",
+    "compact": "say.session",
     "apply": "apply",
     "undo": "apply",
     "close_all": "terminal.close_all",
     "stop_all": "hold.on",
-    "resume_all": "session.say.list",
+    "resume_all": "say.list",
 }
 
 

@@ -26,7 +26,7 @@ async def test_an_agent_adds_only_caution_and_applies_no_other_edit(laptop: Lapt
 
     async def add(line: str, *more: str) -> None:
         agent = CallingAgent(ProcessKey(7, 7))
-        await handlers.add(Call("rules.add", {"line": line, "more": list(more)}, agent=agent))
+        await handlers.add(Call("rule.add", {"line": line, "more": list(more)}, agent=agent))
 
     folder = str(laptop.project.parent)
     home = Home(folder, folder, folder, one_folder=True)
@@ -68,9 +68,9 @@ async def test_only_the_file_has_the_address_of_a_webhook(laptop: Laptop) -> Non
     home = find_home(str(laptop.project.parent), {})
     handlers, shown = handlers_of(laptop, home), "when status=needs_you then=webhook:***"
     line = shown.replace("***", f"https://example.test/{SECRET}")
-    added: Any = await handlers.add(Call("rules.add", {"line": line}))
+    added: Any = await handlers.add(Call("rule.add", {"line": line}))
     assert (added["rule"], own_lines(home)) == (shown, [line])
-    await handlers.remove(Call("rules.remove", {"line": line}))
+    await handlers.remove(Call("rule.remove", {"line": line}))
     assert journalled(laptop, "rule.added") == journalled(laptop, "rule.removed") == [shown]
 
 
@@ -81,5 +81,5 @@ async def test_the_end_of_a_repositorys_line_is_journalled_without_its_address(l
     gate.check("ls")
     rules.unlink()
     handlers = handlers_of(laptop, find_home(str(gate.data), {}))
-    await handlers.remove(Call("rules.remove", {"line": line, "folder": str(gate.shop)}))
+    await handlers.remove(Call("rule.remove", {"line": line, "folder": str(gate.shop)}))
     assert journalled(laptop, "rule.removed") == [shown]

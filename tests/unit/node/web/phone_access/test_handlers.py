@@ -134,8 +134,8 @@ async def test_a_link_is_to_an_own_session_for_a_short_time_and_can_be_ended(
 
     links = LinkHandlers(remote, WatchRoute(list, list), show)  # type: ignore[arg-type]
     with pytest.raises(Usage, match="a link lasts"):
-        await links.share(Call("share.watch", {"life_s": LINK_LIFE_S_MAX + 1}))
-    await links.share(Call("share.watch", {"life_s": 60}))
+        await links.share(Call("share.add.watch", {"life_s": LINK_LIFE_S_MAX + 1}))
+    await links.share(Call("share.add.watch", {"life_s": 60}))
     [token] = remote.tokens.listed()
     assert (token.rights, token.expires_ms, Watched.of(token).tool_output) == (
         {"watch"},
@@ -147,12 +147,12 @@ async def test_a_link_is_to_an_own_session_for_a_short_time_and_can_be_ended(
         assert len(await links.list_shares(no_projects, call)) == count
     monkeypatch.setattr(handlers, "LINKS_MAX", 1)
     with pytest.raises(Refused, match="links already"):
-        await links.share(Call("share.watch", {"life_s": 60}))
-    await links.unshare(no_projects, Call("unshare", {"project": "shop"}))
+        await links.share(Call("share.add.watch", {"life_s": 60}))
+    await links.unshare(no_projects, Call("share.remove", {"project": "shop"}))
     assert remote.tokens.listed() == []
     state["shared_by"] = "ben"
     with pytest.raises(Refused, match="only they can share it"):
-        await links.share(Call("share.watch", {"life_s": 60}))
+        await links.share(Call("share.add.watch", {"life_s": 60}))
 
 
 async def test_a_link_shows_a_person_its_one_session_without_the_output_of_tools(web: Web) -> None:

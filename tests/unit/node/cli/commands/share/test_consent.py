@@ -217,7 +217,7 @@ def test_the_link_of_a_pipe_tells_whether_the_parent_reads_it_or_only_writes(mon
 
 @pytest.mark.parametrize("limit", [("--with", "ben"), ("--see", "status")], ids=["with", "see"])
 def test_no_link_for_anybody_is_made_if_a_person_or_a_level_is_named(cli: Dialogue, limit: tuple[str, str]) -> None:
-    cli.has_node, cli.replies["share.watch"] = True, STOP
+    cli.has_node, cli.replies["share.add.watch"] = True, STOP
     ran = cli.run("share", "add", "0a1b2c3d", "--watch", "1h", *limit)
-    assert cli.sent("share.watch") == []
+    assert cli.sent("share.add.watch") == []
     assert (ran.code, "anybody who has the link can watch" in ran.err) == (2, True)
