@@ -204,8 +204,8 @@ TERMINAL_COMMANDS: Feature[OrderHandlers] = Feature(
     "terminals",
     _open_commands,
     operations=(
-        Operation("terminal.rename", "rename", agents="refused", command="terminal rename"),
-        Operation("terminal.restart", "restart", agents="refused", command="terminal restart"),
+        Operation("terminal.rename", "rename", agents="refused"),
+        Operation("terminal.restart", "restart", agents="refused"),
         Operation("terminal.kill", "kill", agents="allowed"),
         Operation("terminal.remove", "remove", agents="allowed"),
         Operation("terminal.close_all", "close_all", agents="refused", command="down --terminals"),

@@ -211,9 +211,9 @@ WEB: Feature[Web] = Feature(
     _open,
     operations=(
         Operation("dashboard", "handlers.dashboard", agents="refused"),
-        Operation("api.token", "handlers.token", agents="refused", command="dashboard token"),
-        Operation("api.tokens", "handlers.listed", agents="refused", command="dashboard tokens"),
-        Operation("api.revoke", "handlers.revoke", agents="refused", command="dashboard revoke"),
+        Operation("dashboard.token", "handlers.token", agents="refused"),
+        Operation("dashboard.tokens", "handlers.listed", agents="refused"),
+        Operation("dashboard.revoke", "handlers.revoke", agents="refused"),
     ),
 )
 MACHINE_VIEWS: Feature[MachineViews] = Feature(
@@ -239,6 +239,6 @@ READY: Feature[ReadyHandlers] = Feature(
     lambda node, _: ReadyHandlers(node),
     operations=(
         Operation("ready", "listed", agents="refused", command="the list of what is ready"),
-        Operation("ready.dismiss", "dismiss", agents="refused", command="dismissing a result"),
+        Operation("inbox.dismiss", "dismiss", agents="refused", command="dismissing a result"),
     ),
 )

@@ -19,7 +19,7 @@ async def _pair(request: Request) -> object:
         if event["kind"] == "warning":
             warnings.append(event["text"])
 
-    found = await request.call("phone", request.args, on_event)
+    found = await request.call("dashboard.phone", request.args, on_event)
     picture = segno.make(found["url"], micro=False).svg_data_uri(scale=6, light="white")
     return found | {"qr_code": picture, "warnings": warnings}
 
@@ -28,14 +28,14 @@ def phone_routes() -> list[Route]:
     """List the routes."""
     fields = {"name": str, **_WAY, **dict.fromkeys(CONSENTS, bool)}
     return [
-        get("/api/phones", "always", pass_on("phone.list"), "The paired phones.", reply="Object[]"),
+        get("/api/phones", "always", pass_on("dashboard.phone.list"), "The paired phones.", reply="Object[]"),
         post(
             "/api/phones/way",
             "always",
-            pass_on("phone.way"),
+            pass_on("dashboard.phone.way"),
             "Describe the best way to pair a phone, and its risk.",
             _WAY,
         ),
         post("/api/phones", "always", _pair, "Make the link and the QR code for a new phone.", fields),
-        post("/api/phones/{device}/revoke", "always", pass_on("phone.revoke"), "End a phone's access."),
+        post("/api/phones/{device}/revoke", "always", pass_on("dashboard.phone.revoke"), "End a phone's access."),
     ]

@@ -388,7 +388,7 @@ def make_routes(parts: WebParts, feed: Feed) -> list[Route]:
             {"undo": bool, "branch": str, "seen": str, "yes_executes": bool, "markers": bool},
         ),
         post(
-            "/api/tasks/{task}/dismiss", "always", pass_on("ready.dismiss"), "Hide a task's result from `/api/ready`."
+            "/api/tasks/{task}/dismiss", "always", pass_on("inbox.dismiss"), "Hide a task's result from `/api/ready`."
         ),
         get("/api/ready", "read", pass_on("ready"), "Jobs to accept and results to apply.", reply="Object[]"),
         *terminal_routes(),

@@ -96,7 +96,7 @@ def wait_lost(page: Page) -> None:
 
 
 def pages(node: Node) -> int:
-    return sum(token["kind"] == "page" for token in verb(node, "api.tokens"))
+    return sum(token["kind"] == "page" for token in verb(node, "dashboard.tokens"))
 
 
 def test_all_tabs_share_the_newest_login_and_one_logout_ends_it(page: Page, machines: list[Node]):

@@ -95,7 +95,7 @@ def test_a_phone_answers_and_writes_while_it_has_the_right(
     browser.emulate(390, 844)
     page.open(laptop.ask("dashboard", "phone", "--name", "pixel", "--say")["url"])
     start_as_installed_page(page)
-    assert [one["name"] for one in verb(laptop, "phone.list")] == ["pixel"]
+    assert [one["name"] for one in verb(laptop, "dashboard.phone.list")] == ["pixel"]
     page.click("a.session", "Write the changelog")
     page.type(".say textarea", "and the README")
     page.click(".say button", "Send")
@@ -109,7 +109,7 @@ def test_a_phone_answers_and_writes_while_it_has_the_right(
     page.click(".pending button", "Withdraw")
     page.lacks(".pending")
 
-    verb(laptop, "phone.set", device="pixel", say=False)
+    verb(laptop, "dashboard.phone.set", device="pixel", say=False)
     page.lacks(".say")
     hook = agent.prompt("AskUserQuestion", questions=[question])
     page.go("inbox")
@@ -165,4 +165,6 @@ def test_a_phone_answers_and_writes_while_it_has_the_right(
     page.click(".phones button", "Revoke")
     page.confirm()
     page.lacks(".phones", "pixel")
-    assert [(one["name"], one["say"], one["manage"]) for one in verb(laptop, "phone.list")] == [("phone", False, True)]
+    assert [(one["name"], one["say"], one["manage"]) for one in verb(laptop, "dashboard.phone.list")] == [
+        ("phone", False, True)
+    ]

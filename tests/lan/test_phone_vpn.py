@@ -66,7 +66,7 @@ def test_a_plain_lan_is_refused_and_the_vpns_address_is_not_served_on_it(lab: La
     assert (refusal["reason"], "Tailscale" in refusal["hint"], listening(lab)) == ("no_private_network", True, [])
     for host in ENDS:
         tunnel(lab, host)
-    url = verb(laptop, "phone")["url"]
+    url = verb(laptop, "dashboard.phone")["url"]
     assert url.startswith(f"http://{VPN}.1:9877/#code=")
     assert listening(lab) == [f"{VPN}.1%vpn0:9877"]
 
@@ -89,5 +89,5 @@ def test_a_plain_lan_is_refused_and_the_vpns_address_is_not_served_on_it(lab: La
     allow_a_prompt(laptop, phone)
     lab.readdress("phone", f"{VPN}.3/24", "vpn0")
     assert phone.ask("/api/inbox")[1]["error"]["reason"] == "other_address"
-    assert verb(laptop, "phone.revoke", device="phone")["revoked"][0]["address"] == f"{VPN}.2"
+    assert verb(laptop, "dashboard.phone.revoke", device="phone")["revoked"][0]["address"] == f"{VPN}.2"
     until("the listener closes with the last device", lambda: not listening(lab))

@@ -128,17 +128,19 @@ def test_a_phone_answers_through_a_relay_that_reads_nothing(tmp_path: Path) -> N
             host.up()
             until(f"the phone is served after a restart of {host.name}", lambda: is_answered(client))
         answer_from_afar(laptop, client)
-        assert [(one["way"], one["address"]) for one in verb(laptop, "phone.list")] == [("relay", cafe.address)]
+        assert [(one["way"], one["address"]) for one in verb(laptop, "dashboard.phone.list")] == [
+            ("relay", cafe.address)
+        ]
         until("the certificate is renewed", lambda: fingerprint(client) != first, LIFE_S)
         until("port 80 is closed again", lambda: listening(vps) == {9847, 8443})
 
         by_name = laptop.ask("dashboard", "phone", "--via", "vps", "--host", "phone.example.test")
         assert by_name["url"].startswith("https://phone.example.test:8443/")
-        assert verb(laptop, "phone.list") == [], "the phone of the old address is revoked"
+        assert verb(laptop, "dashboard.phone.list") == [], "the phone of the old address is revoked"
         for value, ports in (("off", {9847}), ("auto", {9847, 8443})):
             verb(vps, "config.set", key="phone.forward", value=value)
             until(f"the relay obeys {value}", lambda: listening(vps) == ports)
-        verb(laptop, "phone.revoke")
+        verb(laptop, "dashboard.phone.revoke")
         until("the port closes with the last phone and code", lambda: listening(vps) == {9847})
         net.lab.stop(sniffer)
         seen = traffic.read_bytes() + vps.bytes_at_rest()
@@ -170,4 +172,4 @@ def test_at_home_only_that_network_is_served_with_the_shown_certificate(tmp_path
         assert (client.ask("/api/inbox")[0], fingerprint(client)) == (200, made["fingerprint"])
         laptop.move(net.site("cafe", "10.5.0"))
         until("it does not listen in a café", lambda: listening(laptop) == {9847})
-        assert "revoked: phone" in verb(laptop, "phone.way")["text"][-1]
+        assert "revoked: phone" in verb(laptop, "dashboard.phone.way")["text"][-1]

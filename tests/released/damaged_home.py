@@ -96,7 +96,7 @@ class DamagedHome:
         node, is_refused = self._node, self._start(names[0])
         try:
             warnings = operate(node, "status")["warnings"]
-            for verb in ("tasks", "fleet", "job.list", "mail.sent", "access.list", "inbox"):
+            for verb in ("tasks", "fleet", "job.list", "mail.list.sent", "access.list", "inbox"):
                 operate(node, verb)
             for name in names:
                 if (file := declared(name)) and file.if_damaged in (RENEW, STAY):

@@ -8,7 +8,14 @@ from typing import Annotated
 from mesh.base.codec import Registry, Size
 from node.base.messages.jobs import JobCall
 
-PHONE_OPERATIONS = ("phone", "phone.way", "phone.list", "phone.set", "phone.revoke", "phone.push")
+PHONE_OPERATIONS = (
+    "dashboard.phone",
+    "dashboard.phone.way",
+    "dashboard.phone.list",
+    "dashboard.phone.set",
+    "dashboard.phone.revoke",
+    "dashboard.phone.push",
+)
 """The operations that a ``JobCall`` may name on this channel."""
 _Text = Annotated[str, Size(0, 32_768)]
 

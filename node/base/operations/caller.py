@@ -25,7 +25,6 @@ from typing import NamedTuple
 
 from mesh.base.errors import OurFault, Refused
 from node.base.agents.all_records import MARKS, PROGRAMS, SESSION_VARIABLES
-from node.base.command_names import shown_spelling
 from node.base.home.lock import make_home, write_note
 from node.base.home.paths import Home, find_home, read_note
 from node.base.operations.operation import Operation
@@ -172,7 +171,8 @@ class CallerGuard:
         if operation.agents == "unchecked":
             return None
         chain, readable = read_chain(pid, self.proc), _readable(self.proc)
-        sessions, command = known(), operation.command or " ".join(shown_spelling(str(operation.name).split(".")))
+        sessions = known()
+        command = operation.command or str(operation.name).replace(".", " ")
         if operation.agents == "refused":
             judge(command, chain, sessions, self.own_agents, readable=readable)
             return None

@@ -140,7 +140,7 @@ class TaskActions(Calls):
             self._app.tell("dismissed; / finds the task, and it can still be applied")
             self._app.draw()
 
-        self._call("ready.dismiss", {"task": entry.task["task"]}, dismissed)
+        self._call("inbox.dismiss", {"task": entry.task["task"]}, dismissed)
 
     async def _do_apply(self, entry: Entry) -> None:
         text = f"Apply the changes of {self._named(entry)} to your work tree? Nothing is committed."

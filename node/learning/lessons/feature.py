@@ -48,7 +48,7 @@ LESSONS: Feature[HiveHandlers] = Feature(
         Operation(replies.LESSON_STATUS, "status", agents="allowed"),
         Operation("lesson.status.counts", "stats", agents="allowed"),
         Operation(replies.HIVE_LESSONS, "lessons", agents="allowed"),
-        Operation(replies.HIVE_LEARN, "learn", agents="refused"),
+        Operation(replies.HIVE_LEARN, "learn", agents="refused", command="lesson add"),
         Operation("lesson.add", "teach", agents="refused"),
         Operation("lesson.distill", "distill", agents="refused"),
         Operation(replies.LESSON_CONTENTS, "contents", agents="refused"),

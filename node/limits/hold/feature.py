@@ -48,7 +48,13 @@ HOLDS: Feature[HoldHandlers] = Feature(
     "holds",
     _open,
     operations=(
-        Operation("hold.on", "on", agents="allowed", person_only={"sessions": "--sessions", "now": "--now"}),
+        Operation(
+            "hold.on",
+            "on",
+            agents="allowed",
+            person_only={"sessions": "--sessions", "now": "--now"},
+            command="fleet hold",
+        ),
         Operation("session.background", "background", agents="refused"),
         Operation("fleet.release", "off", agents="refused"),
         Operation("fleet.holds", "status", agents="allowed"),

@@ -14,7 +14,10 @@ from node.machines.mesh import MESH
 BACKUP: Feature[BackupHandlers] = Feature(
     "backups",
     lambda node, _: BackupHandlers(node.journal, node.replica),
-    operations=(Operation("backup", "backup", agents="refused"), Operation("debug.bundle", "bundle", agents="refused")),
+    operations=(
+        Operation("backup", "backup", agents="refused", command="self backup"),
+        Operation("debug.bundle", "bundle", agents="refused", command="self debug"),
+    ),
 )
 
 

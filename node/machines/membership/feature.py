@@ -117,7 +117,7 @@ MEMBERS: Feature[MemberHandlers] = Feature(
         Operation("machine.remove.plan", "expel_plan", agents="allowed"),
         Operation(replies.MACHINE_REMOVE, "expel", agents="refused"),
         Operation("machine.key.renew", "renew", agents="refused"),
-        Operation("leave", "leave", agents="refused"),
+        Operation("leave", "leave", agents="refused", command="machine leave"),
     ),
 )
 

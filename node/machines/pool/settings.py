@@ -80,7 +80,7 @@ class RemoteSettings:
             raise Refused("this is no operation for phones")
         if not self._has_shell(channel):
             # Else a machine that has lost the right could never list its own phones again.
-            if operation == "phone.list" and not await self._call(operation, only_here=True):
+            if operation == "dashboard.phone.list" and not await self._call(operation, only_here=True):
                 return {"result": {"reply": []}}
             raise Refused(
                 "only a machine that may open a shell there unasked can manage its phones",

@@ -89,7 +89,7 @@ async def _watch(receiver: Receiver, children: list[int]) -> None:
 UPDATES: Feature[Sender] = Feature(
     "updates",
     lambda node, _: Sender(node.replica, node.channels, node.journal),
-    operations=(Operation("update", "update_machines", agents="refused"),),
+    operations=(Operation("update", "update_machines", agents="refused", command="machine update"),),
     prepare=_prepare,
     wraps=(replies.STATUS,),
 )

@@ -54,8 +54,8 @@ ATTACH: Feature[AttachHandlers] = Feature(
     "terminals",
     _open,
     operations=(
-        Operation(replies.TERMINAL_ATTACH, "attach", agents="refused", command="terminal attach"),
-        Operation("terminal.type", "type_text", agents="refused", command="terminal type", shows_presence=True),
+        Operation(replies.TERMINAL_ATTACH, "attach", agents="refused"),
+        Operation("terminal.type", "type_text", agents="refused", shows_presence=True),
     ),
     serves={PURPOSE_ATTACH: "server.serve_channel"},
 )

@@ -206,5 +206,5 @@ def _open(node: Node, nursery: Supervisor) -> MetricHandlers:
 
 
 METRICS: Feature[MetricHandlers] = Feature(
-    "metrics", _open, operations=(Operation("metrics", "metrics", agents="allowed"),)
+    "metrics", _open, operations=(Operation("self.metrics", "metrics", agents="allowed"),)
 )

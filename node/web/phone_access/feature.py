@@ -110,8 +110,8 @@ PHONES: Feature[_Handlers] = Feature(
     "access for phones",
     _open,
     operations=(
-        Operation("phone", "phones.pair", agents="refused"),
-        Operation("phone.push", "push", agents="refused", command="dashboard phone --push"),
+        Operation("dashboard.phone", "phones.pair", agents="refused"),
+        Operation("dashboard.phone.push", "push", agents="refused", command="dashboard phone --push"),
         Operation("share.add.watch", "links.share", agents="refused", command="share add --watch"),
     ),
     wraps=(replies.SHARE_LIST, replies.SHARE_REMOVE),
@@ -120,16 +120,16 @@ FLEET_PHONES: Feature[Any] = Feature(
     "access for phones",
     "node.web.phone_access.other_machines:FleetPhones",
     operations=(
-        Operation(replies.PHONE_REMOTE, "forward", agents="refused", command="dashboard phone"),
-        Operation("phone.list", "list_devices", agents="refused"),
-        Operation("phone.set", "set_rights", agents="refused"),
-        Operation("phone.revoke", "revoke", agents="refused"),
+        Operation(replies.DASHBOARD_PHONE_REMOTE, "forward", agents="refused", command="dashboard phone"),
+        Operation("dashboard.phone.list", "list_devices", agents="refused"),
+        Operation("dashboard.phone.set", "set_rights", agents="refused"),
+        Operation("dashboard.phone.revoke", "revoke", agents="refused"),
     ),
 )
 PHONE_SETUP: Feature[Any] = Feature(
     "access for phones",
     "node.web.phone_access.setup:open_setup",
-    operations=(Operation("phone.way", "offer", agents="refused", command="dashboard phone"),),
+    operations=(Operation("dashboard.phone.way", "offer", agents="refused", command="dashboard phone"),),
     serves={PURPOSE_PHONE_PIPE: "ports.serve"},
 )
 PHONE_FORWARDER: Feature[Any] = Feature(

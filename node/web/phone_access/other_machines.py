@@ -40,7 +40,7 @@ class FleetPhones:
         """Run an operation for phones on another machine."""
         operation = call.text("operation")
         host = find_other(call.text("machine"), self._node.replica.me, self._node.replica.members())
-        if operation == "phone":
+        if operation == "dashboard.phone":
             # Before a code exists, so that no phone is unknown to `revoke`.
             self._node.home.phone_dir.mkdir(mode=0o700, exist_ok=True)
             await self._paired_ms.change(lambda before: before | {host.node.hex(): read_clock().wall_ms})
@@ -50,7 +50,7 @@ class FleetPhones:
         """List the devices; fails unless all their machines answer."""
         rows = await self._here.list_devices(call)
         for key, host in self._hosts(call).items():
-            there = _rows(host, await self._call(host, "phone.list", {}, call))
+            there = _rows(host, await self._call(host, "dashboard.phone.list", {}, call))
             rows += there
             if not there and read_clock().wall_ms > self._paired_ms.state.get(key, 0) + PAIRING_MS:
                 await self._forget(key)
@@ -59,10 +59,10 @@ class FleetPhones:
     async def set_rights(self, call: Call) -> object:
         """Change the consents of a device; a name means one of this machine first."""
         named = call.text("device")
-        if not _has(await self._here.list_devices(Call("phone.list", {})), named):
+        if not _has(await self._here.list_devices(Call("dashboard.phone.list", {})), named):
             for host in self._hosts(call).values():
-                if _has(_rows(host, await self._call(host, "phone.list", {}, call)), named):
-                    return _rows(host, [await self._call(host, "phone.set", call.args, call)])[0]
+                if _has(_rows(host, await self._call(host, "dashboard.phone.list", {}, call)), named):
+                    return _rows(host, [await self._call(host, "dashboard.phone.set", call.args, call)])[0]
         return await self._here.set_rights(call)
 
     async def revoke(self, call: Call) -> object:
@@ -74,7 +74,7 @@ class FleetPhones:
         failure = None
         for key, host in self._hosts(call).items():
             try:
-                revoked += _rows(host, await self._call(host, "phone.revoke", call.args, call), "revoked")
+                revoked += _rows(host, await self._call(host, "dashboard.phone.revoke", call.args, call), "revoked")
             except Usage:
                 continue
             except MeshError as error:

@@ -32,7 +32,9 @@ class World:
     transcript: Claude
 
     def phone(self, **args: object) -> Visitor:
-        phone = Visitor(call(find_home(str(self.laptop.home), {}), "phone", args)["url"], self.authority).login()
+        phone = Visitor(
+            call(find_home(str(self.laptop.home), {}), "dashboard.phone", args)["url"], self.authority
+        ).login()
         self.laptop.network.secrets |= {phone.secret, phone.token}
         return phone
 
@@ -75,7 +77,7 @@ def fleet(tmp_path_factory: pytest.TempPathFactory) -> Iterator[World]:
 @pytest.fixture
 def world(fleet: World) -> Iterator[World]:
     yield fleet
-    verb(fleet.laptop, "phone.revoke")
+    verb(fleet.laptop, "dashboard.phone.revoke")
     if verb(fleet.laptop, "share.list"):
         verb(fleet.laptop, "share.remove", project="shared")
 
@@ -98,21 +100,21 @@ def test_revoking_tells_what_a_phone_can_have_left_behind(world: World) -> None:
 
 
 def test_a_code_works_once_and_a_revoked_device_loses_its_open_stream(world: World) -> None:
-    replaced = Visitor(verb(world.laptop, "phone")["url"], world.authority)
+    replaced = Visitor(verb(world.laptop, "dashboard.phone")["url"], world.authority)
     phone, tablet = world.phone(), world.phone(name="tablet")
     for code in (replaced.secret, phone.secret):
         assert replaced.ask("/api/login", {"code": code})[0] == 401
     assert phone.token.encode() not in world.laptop.bytes_at_rest()
-    assert [(row["name"], row["address"], bool(row["last_seen"])) for row in verb(world.laptop, "phone.list")] == [
-        (name, "127.0.0.1", True) for name in ("phone", "tablet")
-    ]
+    assert [
+        (row["name"], row["address"], bool(row["last_seen"])) for row in verb(world.laptop, "dashboard.phone.list")
+    ] == [(name, "127.0.0.1", True) for name in ("phone", "tablet")]
     with phone.open("/api/events?topics=inbox") as stream:
         seen = events(stream)
         next(seen)
         assert world.laptop.run("dashboard", "phone", "revoke", "phone").out == "revoked phone\n"
         assert list(seen)[-1][0] == "end"
     assert (phone.ask("/api/inbox")[0], tablet.ask("/api/inbox")[0]) == (401, 200)
-    verb(world.laptop, "phone.revoke")
+    verb(world.laptop, "dashboard.phone.revoke")
     until("the listener closes with the last device", lambda: not tablet.is_served())
 
 
@@ -128,10 +130,10 @@ def test_a_phone_hands_its_login_over_once_and_nobody_else_can(world: World) -> 
     first, second = new_code(), new_code()
     assert phone.ask("/api/login", first)[1]["token"] == phone.token
     assert [phone.ask("/api/login", code)[0] for code in (first, second)] == [401, 401]
-    assert len(verb(world.laptop, "phone.list")) == 1
+    assert len(verb(world.laptop, "dashboard.phone.list")) == 1
     unused = new_code()
     world.phone(name="tablet")
-    verb(world.laptop, "phone.revoke", device="phone")
+    verb(world.laptop, "dashboard.phone.revoke", device="phone")
     assert phone.ask("/api/login", unused)[0] == 401
 
 
@@ -169,7 +171,7 @@ def test_the_machine_that_asks_says_whether_only_own_rules_do(world: World) -> N
         hook, item = session.prompt(command=command), session.item(world.laptop, command=command)
         assert item["by_own_rules"] == by_own_rules
         assert (answer(phone, item, "deny"), reply(hook)["behavior"]) == (200, "deny")
-    assert not verb(world.laptop, "phone.list")[0]["allow_asked"]
+    assert not verb(world.laptop, "dashboard.phone.list")[0]["allow_asked"]
     world.laptop.run("dashboard", "phone", "set", "phone", "--allow-asked", "yes")
     assert "allow_asked" in phone.ask("/api/me")[1]["rights"]
 
@@ -177,10 +179,13 @@ def test_the_machine_that_asks_says_whether_only_own_rules_do(world: World) -> N
 def test_the_right_to_write_is_given_listed_and_taken_back_under_an_open_stream(world: World) -> None:
     laptop, phone, session = world.laptop, world.phone(), Session(world.laptop, world.laptop.user)
     world.phone(name="tablet", say=True)
-    assert [(row["name"], row["say"]) for row in verb(laptop, "phone.list")] == [("phone", False), ("tablet", True)]
+    assert [(row["name"], row["say"]) for row in verb(laptop, "dashboard.phone.list")] == [
+        ("phone", False),
+        ("tablet", True),
+    ]
     hook, item = session.prompt("AskUserQuestion", questions=[{"question": "Which?"}]), session.item(laptop)
     assert answer(phone, item, "Blue") == 403
-    assert verb(laptop, "phone.set", device="phone", say=True)["say"]
+    assert verb(laptop, "dashboard.phone.set", device="phone", say=True)["say"]
     assert (answer(phone, item, "Blue", always=True), answer(phone, item, "Blue")) == (403, 200)
     assert reply(hook)["updatedInput"]["answers"] == {"Which?": "Blue"}
     with phone.open("/api/events?topics=inbox") as stream:
@@ -193,7 +198,7 @@ def test_the_right_to_write_is_given_listed_and_taken_back_under_an_open_stream(
         assert "end" not in [name for name, _ in seen], "the stream closes, and the device stays paired"
     status, refused = phone.ask("/api/sessions/shared/say", {"text": "run ./x"})
     assert (status, "--say yes" in refused["error"]["hint"]) == (403, True)
-    assert "no device" in refusal(laptop, "phone.set", device="nobody", say=True).message
+    assert "no device" in refusal(laptop, "dashboard.phone.set", device="nobody", say=True).message
 
 
 def test_a_phone_that_may_choose_picks_a_choice_but_writes_no_word(world: World) -> None:
@@ -221,7 +226,7 @@ def test_one_step_gives_full_control_and_the_old_options_do_not(world: World) ->
     assert "--full no" in laptop.run("dashboard", "phone", "set", "phone", "--say", "no", code=2).err
     assert answer(phone, item, "allow", mode="auto") == 200
     assert reply(hook)["updatedPermissions"][0]["mode"] == "auto"
-    assert "cannot have full control" in refusal(laptop, "phone", via="mini", full=True).message
+    assert "cannot have full control" in refusal(laptop, "dashboard.phone", via="mini", full=True).message
 
 
 def test_a_link_shows_its_session_live_and_redacted_and_no_other(world: World) -> None:

@@ -35,15 +35,20 @@ def log_in(world: World, url: str) -> Visitor:
 
 
 def test_the_far_machine_checks_the_right_and_runs_nothing_else(world: World) -> None:
-    assert "no operation" in refusal(world.mini, "phone.remote", machine="laptop", operation="config.set").message
+    assert (
+        "no operation"
+        in refusal(world.mini, "dashboard.phone.remote", machine="laptop", operation="config.set").message
+    )
     phone = log_in(world, world.mini.ask(*PHONE, "--machine", "laptop")["url"])
     world.laptop.ask("config", "set", "terminals.allow", "ask")
     assert world.mini.fault(*PHONE, "--machine", "laptop", code=5)["reason"] == "rights"
-    assert refusal(world.mini, "phone.remote", machine="laptop", operation="phone").reason == "rights"
+    assert (
+        refusal(world.mini, "dashboard.phone.remote", machine="laptop", operation="dashboard.phone").reason == "rights"
+    )
     for words in (("list",), ("revoke", "--all"), ("set", "phone", "--say", "yes")):
         assert world.mini.fault(*PHONE, *words, code=5)["reason"] == "rights"
     assert "say" not in phone.ask("/api/me")[1]["rights"]
-    verb(world.laptop, "phone.revoke")
+    verb(world.laptop, "dashboard.phone.revoke")
     assert world.mini.ask(*PHONE, "list") == []
     world.laptop.ask("config", "set", "terminals.allow", "mine")
 
@@ -65,4 +70,4 @@ def test_list_set_and_revoke_cover_the_phone_and_fail_without_its_machine(world:
     until("laptop is back", lambda: mini.sees(laptop))
 
     assert mini.run(*PHONE, "revoke", "pixel").out == "revoked pixel on laptop\n"
-    assert verb(laptop, "phone.list") == []
+    assert verb(laptop, "dashboard.phone.list") == []

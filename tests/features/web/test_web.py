@@ -282,7 +282,7 @@ def test_a_code_works_once_and_only_hashes_are_kept(world: World):
     assert not [secret for secret in (page.token, code, named) if secret.encode() in world.laptop.bytes_at_rest()]
     assert (world.laptop.home / "run/api.token").stat().st_mode & 0o777 == 0o600
     with page.events("status") as events:
-        verb(world.laptop, "api.revoke", token=page.get("/api/me")["id"])
+        verb(world.laptop, "dashboard.revoke", token=page.get("/api/me")["id"])
         assert list(events)[-1] == ("end", {"reason": "revoked"})
     assert page.request("GET", "/api/status").status == 401
 

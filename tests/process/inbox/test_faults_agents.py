@@ -149,7 +149,7 @@ def open_site(folder: Path) -> Iterator[Site]:
             agents.trust_hooks()
             laptop.run("rule", "add", 'deny command="npm publish"', 'ask command="cp"')
             laptop.run("spend", "limit", "20", "--per", "day")
-            url = verb(laptop, "phone", say=True, spend=True, start=True)["url"]
+            url = verb(laptop, "dashboard.phone", say=True, spend=True, start=True)["url"]
             yield Site(laptop, agents, Visitor(url, authority).login())
 
 

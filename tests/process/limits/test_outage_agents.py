@@ -61,7 +61,7 @@ def scene(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Scene]:
             agents.trust_hooks()
             mini.run("config", "add", "sessions.answer_from", "laptop")
             phones = {
-                name: Visitor(ask(laptop, "phone", name=name, **consents)["url"], authority).login()
+                name: Visitor(ask(laptop, "dashboard.phone", name=name, **consents)["url"], authority).login()
                 for name, consents in PHONES.items()
             }
             yield Scene(laptop, mini, agents, phones)

@@ -52,14 +52,16 @@ def test_phones_links_tokens_and_invites_are_void_and_what_was_revoked_since_sta
         write_session(laptop, "shared", laptop.user, "the tax")
         laptop.up("--api", "127.0.0.1:0")
         until("it lists the session", lambda: ask(laptop, "fleet", all=True))
-        visitors = [Visitor(ask(laptop, "phone", name=name)["url"], authority).login() for name in ("kept", "lost")]
+        visitors = [
+            Visitor(ask(laptop, "dashboard.phone", name=name)["url"], authority).login() for name in ("kept", "lost")
+        ]
         visitors.append(Visitor(ask(laptop, "share.add.watch", session="shared", life_s=3_600)["url"], authority))
-        ask(laptop, "api.token", name="script")
+        ask(laptop, "dashboard.token", name="script")
         ask(laptop, "invite")
         grant = laptop.ask("share", "add", "--outsider", "shop", "--no-index")
         assert ([visitor.ask("/api/me")[0] for visitor in visitors], len(ask(laptop, "invite.list"))) == ([200] * 3, 1)
         back_up(empty(laptop.home), file)
-        ask(laptop, "phone.revoke", device="lost")
+        ask(laptop, "dashboard.phone.revoke", device="lost")
         ask(laptop, "share.remove.outsider", grant=grant["grant"])
         laptop.end()
         names = [
@@ -73,8 +75,11 @@ def test_phones_links_tokens_and_invites_are_void_and_what_was_revoked_since_sta
         assert restore(empty(laptop.home), file).rights == []
         laptop.up("--api", "127.0.0.1:0")
         assert ask(laptop, "doctor.accept_restore") == {"accepted": True}
-        assert ([row["name"] for row in ask(laptop, "api.tokens")], ask(laptop, "invite.list")) == (["api.token"], [])
-        visitors.append(Visitor(ask(laptop, "phone", name="new")["url"], authority).login())
+        assert ([row["name"] for row in ask(laptop, "dashboard.tokens")], ask(laptop, "invite.list")) == (
+            ["api.token"],
+            [],
+        )
+        visitors.append(Visitor(ask(laptop, "dashboard.phone", name="new")["url"], authority).login())
         assert [visitor.ask("/api/me")[0] for visitor in visitors] == [401, 401, 401, 200]
         assert [row["state"] for row in ask(laptop, "access.list")] == ["revoked"]
 

@@ -78,8 +78,10 @@ def scene(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Scene]:
                 node.facts = node.first_line()
             network.pair(laptop, mini)
             mini.run("init", "--yes", "--agent", "claude", "--answer-from", "laptop")
-            phone = Visitor(ask(laptop, "phone", full=True)["url"], authority).login()
-            lesser = Visitor(ask(laptop, "phone", say=True, start=True, manage=True)["url"], authority).login()
+            phone = Visitor(ask(laptop, "dashboard.phone", full=True)["url"], authority).login()
+            lesser = Visitor(
+                ask(laptop, "dashboard.phone", say=True, start=True, manage=True)["url"], authority
+            ).login()
             yield Scene(laptop, mini, agents, phone, lesser)
 
 

@@ -124,7 +124,7 @@ def fleet(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Scene]:
             laptop.run("spend", "limit", "20", "--per", "day")
             consents = dict.fromkeys(("say", "manage", "allow_asked", "start"), True)
             far, near = (
-                Visitor(ask(laptop, "phone", name=name, **consents)["url"], authority).login()
+                Visitor(ask(laptop, "dashboard.phone", name=name, **consents)["url"], authority).login()
                 for name in ("far", "near")
             )
             yield Scene(laptop, mini, {"laptop": of_laptop, "mini": of_mini}, far, near)

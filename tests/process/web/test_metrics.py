@@ -22,7 +22,7 @@ def samples(text: str) -> dict[str, float]:
 
 
 def read(node: Node) -> dict[str, float]:
-    return samples(ask(node, "metrics")["text"])
+    return samples(ask(node, "self.metrics")["text"])
 
 
 def test_supervisor_metrics_serves_the_counts_of_a_working_fleet_without_any_text(tmp_path: Path):

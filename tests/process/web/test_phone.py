@@ -32,7 +32,7 @@ def fleet(tmp_path_factory: pytest.TempPathFactory) -> Iterator[World]:
 @pytest.fixture
 def world(fleet: World) -> Iterator[World]:
     yield fleet
-    verb(fleet.laptop, "phone.revoke")
+    verb(fleet.laptop, "dashboard.phone.revoke")
     if verb(fleet.laptop, "share.list"):
         verb(fleet.laptop, "share.remove", project="shared")
 
@@ -63,7 +63,7 @@ def test_a_renewed_certificate_is_used_and_a_bad_one_is_named(world: World) -> N
     ):
         authority.issue(*hosts, days=days)
         wait_warning(said)
-        assert said in refusal(laptop, "phone").message
+        assert said in refusal(laptop, "dashboard.phone").message
         assert not Visitor(phone.url.geturl()).is_served(), "nothing is served in its place"
     renewed = authority.issue(*HOSTS)
     verb(laptop, "config.set", key="phone.host", value="other.example.test")
@@ -91,7 +91,9 @@ def test_a_phone_is_replaced_only_after_a_yes_and_the_new_login(world: World) ->
         new = Visitor(re.findall(r"https://\S+", terminal.text)[0], world.authority).login()
         assert terminal.end() == 0
     assert (old.ask("/api/me")[0], new.ask("/api/me")[0]) == (401, 200)
-    assert [(phone["name"], phone["start"]) for phone in verb(world.laptop, "phone.list")] == [("pixel", False)]
+    assert [(phone["name"], phone["start"]) for phone in verb(world.laptop, "dashboard.phone.list")] == [
+        ("pixel", False)
+    ]
     assert sorted(new.ask("/api/me")[1]["rights"]) == ["answer", "read"], "the default is no"
 
 
@@ -189,7 +191,7 @@ def test_a_notice_of_a_run_has_no_text_of_it_and_a_phone_can_only_deny_the_run(w
         world.mini.run("run", "laptop", "--no-tree", "--detach", "--", "echo", CANARY)
         wanted = b"A request to run on laptop waits in the inbox"
         [notice] = until("a notice", lambda: [one for one in posted if one.body == wanted])
-        assert verb(world.laptop, "phone.push")["rule"] is None
+        assert verb(world.laptop, "dashboard.phone.push")["rule"] is None
     assert notice.headers["Click"] == f"https://{phone.url.netloc}/#inbox"
     assert set(notice.headers) == {"Host", "User-Agent", "Connection", "Content-Type", "Content-Length", "Click"}
     item = next(item for item in phone.ask("/api/inbox")[1] if item["kind"] == "task")

@@ -124,7 +124,7 @@ def _dashboard(arguments: argparse.Namespace, console: Console) -> int:
 
 def _token(arguments: argparse.Namespace, console: Console) -> int:
     expires = arguments.expires and f"{parse_life_s(arguments.expires)}s"
-    found: Any = console.call("api.token", {"name": arguments.name, "work": arguments.work, "expires": expires})
+    found: Any = console.call("dashboard.token", {"name": arguments.name, "work": arguments.work, "expires": expires})
     return console.show(found, _print_token)
 
 
@@ -137,7 +137,7 @@ def _print_token(console: Console, found: Any) -> None:
 
 
 def _tokens(arguments: argparse.Namespace, console: Console) -> int:
-    return console.show(console.call("api.tokens"), _print_tokens)
+    return console.show(console.call("dashboard.tokens"), _print_tokens)
 
 
 def _print_tokens(console: Console, found: Any) -> None:
@@ -154,7 +154,7 @@ def _print_tokens(console: Console, found: Any) -> None:
 
 
 def _revoke(arguments: argparse.Namespace, console: Console) -> int:
-    found: Any = console.call("api.revoke", {"token": arguments.token})
+    found: Any = console.call("dashboard.revoke", {"token": arguments.token})
     if console.as_json:
         console.json(found)
     for one in () if console.as_json else found:

@@ -139,7 +139,7 @@ def _call_on(
     if machine is None:
         return console.call(operation, args, timeout_s=None, on_event=on_event)
     order = {**args, "machine": machine, "operation": operation}
-    return console.call(replies.PHONE_REMOTE, order, timeout_s=None, on_event=on_event)["reply"]
+    return console.call(replies.DASHBOARD_PHONE_REMOTE, order, timeout_s=None, on_event=on_event)["reply"]
 
 
 def _ask_machine(console: Console) -> str | None:
@@ -171,7 +171,7 @@ def _agree_to_replace(console: Console, machine: str | None, name: str) -> bool:
     Raises:
         Refused: The user answered no.
     """
-    devices = _call_on(console, machine, "phone.list", {"only_here": True})
+    devices = _call_on(console, machine, "dashboard.phone.list", {"only_here": True})
     old = next((device for device in devices if device["name"] == name), None)
     if old is None:
         return False
@@ -204,7 +204,7 @@ def _agree(
     """Describe a way, by default the best, and ask for consents that were not given; returns the arguments for
     ``phone``.
     """
-    offer = _call_on(console, machine, "phone.way", way)
+    offer = _call_on(console, machine, "dashboard.phone.way", way)
     for paragraph in offer["text"]:
         console.warn(shown(paragraph))
         console.warn("")
@@ -252,7 +252,7 @@ def _pair(console: Console, machine: str | None, asked: Mapping[str, Any], *, wa
             _print_code(event, console, waits=True)
         console.show_event(event)
 
-    found = _call_on(console, machine, "phone", {**asked, "wait": waits}, on_event)
+    found = _call_on(console, machine, "dashboard.phone", {**asked, "wait": waits}, on_event)
     if console.as_json:
         console.json(found)
     elif not waits:
@@ -327,7 +327,9 @@ def _push(arguments: argparse.Namespace, console: Console) -> int:
         "webhook": arguments.webhook,
         "content": arguments.content,
     }
-    return console.show(_call_on(console, arguments.machine, "phone.push", asked, console.show_event), _print_push)
+    return console.show(
+        _call_on(console, arguments.machine, "dashboard.phone.push", asked, console.show_event), _print_push
+    )
 
 
 def _print_push(console: Console, found: Any) -> None:
@@ -341,7 +343,7 @@ def _print_push(console: Console, found: Any) -> None:
 
 
 def _list(arguments: argparse.Namespace, console: Console) -> int:
-    return console.show(_call_on(console, None, "phone.list", {}, console.show_event), _print_devices)
+    return console.show(_call_on(console, None, "dashboard.phone.list", {}, console.show_event), _print_devices)
 
 
 def _print_devices(console: Console, found: Any) -> None:
@@ -371,14 +373,14 @@ def _set(arguments: argparse.Namespace, console: Console) -> int:
         raise Usage(
             f"phone set needs one of {', '.join(map(_option, _CONSENTS))}", hint="hivemesh dashboard phone set --help"
         )
-    found = _call_on(console, None, "phone.set", {"device": arguments.device, **wanted})
+    found = _call_on(console, None, "dashboard.phone.set", {"device": arguments.device, **wanted})
     return console.show_text(found, shown(f"{found['name']}: it {_may(found)}"))
 
 
 def _revoke(arguments: argparse.Namespace, console: Console) -> int:
     if (arguments.device is None) != arguments.all:
         raise Usage("phone revoke needs either a device or --all", hint="list them: hivemesh dashboard phone list")
-    found = _call_on(console, None, "phone.revoke", {"device": arguments.device})
+    found = _call_on(console, None, "dashboard.phone.revoke", {"device": arguments.device})
     return console.show(found, _print_revoked)
 
 

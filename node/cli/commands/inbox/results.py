@@ -72,7 +72,7 @@ def _dismiss(arguments: argparse.Namespace, console: Console) -> int:
         # All are looked up first, so that a mistyped id changes nothing.
         ids = list(dict.fromkeys(_waiting_id(console, named, results) for named in arguments.ids))
     for id_ in ids:
-        console.call("ready.dismiss", {"task": id_})
+        console.call("inbox.dismiss", {"task": id_})
     return console.show_line({"dismissed": ids}, f"dismissed: {counted(len(ids), 'result')}")
 
 

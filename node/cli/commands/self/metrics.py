@@ -29,7 +29,7 @@ def register(parser: argparse.ArgumentParser) -> None:
 
 
 def _read(console: Console) -> str:
-    found: Any = console.call("metrics")
+    found: Any = console.call("self.metrics")
     return str(found["text"])
 
 

@@ -157,7 +157,7 @@ class InboxPane(ListPane):
 
     async def _dismiss(self, runs: Sequence[str]) -> None:
         for task in runs:
-            await self.client.call("ready.dismiss", {"task": task})
+            await self.client.call("inbox.dismiss", {"task": task})
             self._ready.pop(task, None)
         self.tell(f"dismissed: {counted(len(runs), 'result')}")
         self.draw()

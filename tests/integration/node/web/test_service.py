@@ -49,7 +49,7 @@ class Served:
         self.dismissed: list[object] = []
         self.may_finish = trio.Event()
         operations = Operations(
-            {"peers": self._peers, "status": self._broken, "ready.dismiss": self._dismiss}, lambda call: None
+            {"peers": self._peers, "status": self._broken, "inbox.dismiss": self._dismiss}, lambda call: None
         )
         changes = dict.fromkeys(TOPICS, partial(self.changes.watch, {0}))
         orders = LeftOrders(folder / "tokens", self.tokens, operations)

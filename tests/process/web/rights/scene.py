@@ -55,7 +55,7 @@ class Scene:
         return self.laptop.user / "shop"
 
     def pair(self, name: str, *consents: str) -> None:
-        url = ask(self.laptop, "phone", name=name, **dict.fromkeys(consents, True))["url"]
+        url = ask(self.laptop, "dashboard.phone", name=name, **dict.fromkeys(consents, True))["url"]
         self.phones[name] = Visitor(url, self.authority).login()
 
     def send(self, phone: str, path: str, body: object = None) -> Any:

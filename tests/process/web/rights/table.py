@@ -127,9 +127,9 @@ OPERATIONS: dict[str, dict[str, object] | Apart] = {
         lesson.list.prompt lesson.share.people lesson.show lesson.status lesson.status.counts logs machine.cluster.list
         machine.connect.list machine.key.approve.plan machine.key.promote.plan machine.key.rotate.plan machine.key.show
         machine.remove.plan machine.trust mail.ack mail.list.sent mail.read mail.role.free mail.role.list
-        mail.role.suggest mail.show mail.subscribe mail.take mesh.show metrics output.wait peers projects role.agents
-        role.show rule.list.accepted rule.log rule.machines rule.mode.show rule.suggest.new rule.suggest.project
-        rule.test rule.test.lessons run.follow run.machines run.names self.disk self.events session.changes
+        mail.role.suggest mail.show mail.subscribe mail.take mesh.show output.wait peers projects role.agents role.show
+        rule.list.accepted rule.log rule.machines rule.mode.show rule.suggest.new rule.suggest.project rule.test
+        rule.test.lessons run.follow run.machines run.names self.disk self.events self.metrics session.changes
         session.context session.conversation session.diff session.recent session.show session.turns session.wait
         share.list spend status task task.retry tasks terminal.kill terminal.remove terminal.screen terminal.worktrees
         topology wait work.task workers

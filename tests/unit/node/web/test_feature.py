@@ -148,6 +148,6 @@ async def test_a_phone_is_paired_only_through_an_own_relay_and_an_encrypted_auth
     )
     setup = Setup(node, node, node, node, node)
     with pytest.raises(Refused, match="no relay of yours"):
-        await setup.offer(Call("phone.way", {"via": "bens"}))
+        await setup.offer(Call("dashboard.phone.way", {"via": "bens"}))
     with pytest.raises(Usage, match="must begin with https"):
-        await setup.offer(Call("phone.way", {"via": "relay", "host": "relay.test"}))
+        await setup.offer(Call("dashboard.phone.way", {"via": "relay", "host": "relay.test"}))

@@ -144,4 +144,4 @@ async def test_the_results_of_runs_are_one_line_of_the_inbox():
         await shows(app, "Dismiss 3 results?")
         await press(app, "escape", "enter")
         await shows(app, "make 1")
-        assert not app.client.asked("ready.dismiss")
+        assert not app.client.asked("inbox.dismiss")

@@ -225,7 +225,12 @@ async def test_text_for_a_form_that_is_refused_never_becomes_commands():
             await press(app, "enter")
         assert not app.client.asked("terminal.kill")
         await press(app, "home", "j", "n", *"no", "enter")
-        assert await asked(app, "inbox.answer") == {"id": "item-ls", "digest": "digest-ls", "answer": "deny", "reason": "no"}
+        assert await asked(app, "inbox.answer") == {
+            "id": "item-ls",
+            "digest": "digest-ls",
+            "answer": "deny",
+            "reason": "no",
+        }
 
 
 @on_asyncio

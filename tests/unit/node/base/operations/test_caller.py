@@ -13,7 +13,6 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from mesh.base.errors import Refused
-from node.base.command_names import shown_spelling
 from node.base.home.lock import make_home
 from node.base.home.paths import Home, find_home
 from node.base.operations.caller import (
@@ -230,7 +229,7 @@ def test_agents_submit_work_without_the_options_of_users(tmp_path):
         assert guard.admit(OPERATIONS[verb], {}, 77, tuple) == CallingAgent(ProcessKey(0, 0)), (
             "one that has ended counts as an agent"
         )
-        command = OPERATIONS[verb].command or " ".join(shown_spelling(verb.split(".")))
+        command = OPERATIONS[verb].command or verb.replace(".", " ")
         for name, option in options.items():
             assert guard.admit(OPERATIONS[verb], {name: ["x"]}, 1, tuple) is None
             for pid in (5, 9, 77):

@@ -77,7 +77,7 @@ NAME_THEIR_EFFECT = {
     "lesson remove l": ({}, "lesson.remove", {"lesson": "l"}),
     "lesson remove l m": (CONTENTS, "lesson.remove", {}),
     "config unset rules": ({}, "config.unset", {"key": "rules"}),
-    "inbox dismiss --runs": ({"ready": RESULTS}, "ready.dismiss", {"task": "run"}),
+    "inbox dismiss --runs": ({"ready": RESULTS}, "inbox.dismiss", {"task": "run"}),
 }
 
 
@@ -261,7 +261,7 @@ def test_of_a_gone_machines_lessons_only_the_chosen_ones_come_back(user: User):
 
 def phone_rights(user: User, options: str, typed: str | None, way: str = "vpn") -> set[str] | None:
     """The rights with which a phone is paired; None if none is."""
-    replies = {"phone.way": {"text": [], "way": way, "args": {}}, "phone.list": [{"name": "old"}]}
+    replies = {"dashboard.phone.way": {"text": [], "way": way, "args": {}}, "dashboard.phone.list": [{"name": "old"}]}
     ran = user.run(f"dashboard phone {options}", replies, types=typed)
     return {name for name, value in ran.args.items() if value is True} if ran.operation else None
 
@@ -281,7 +281,7 @@ def test_a_phone_gets_only_the_rights_that_a_person_has_agreed_to(user: User):
 
 def test_all_phones_are_revoked_only_on_request(user: User):
     assert not user.run("dashboard phone revoke").operation
-    assert user.run("dashboard phone revoke --all").operation == "phone.revoke"
+    assert user.run("dashboard phone revoke --all").operation == "dashboard.phone.revoke"
 
 
 def test_terminals_that_cannot_be_listed_are_not_taken_for_none(user: User):

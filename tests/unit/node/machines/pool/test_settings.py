@@ -48,12 +48,12 @@ async def test_a_call_for_phones_needs_a_shell_and_reaches_no_other_operation(fl
         ran.append(call.operation)
         return ["a phone"]
 
-    node.handlers = {"phone.list": run, "invite": run}
-    for sender, operation in ((mini, "invite"), (new, "phone.list")):
+    node.handlers = {"dashboard.phone.list": run, "invite": run}
+    for sender, operation in ((mini, "invite"), (new, "dashboard.phone.list")):
         with pytest.raises(Refused):
             await settings._manage_phones(operation, Channel(sender.node, lambda _: None), {})
     assert "invite" not in ran
-    answer = await settings._manage_phones("phone.list", Channel(mini.node, lambda _: None), {})
+    answer = await settings._manage_phones("dashboard.phone.list", Channel(mini.node, lambda _: None), {})
     assert answer == {"result": {"reply": ["a phone"]}}
 
 

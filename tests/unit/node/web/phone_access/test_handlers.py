@@ -67,7 +67,7 @@ def phones(remote: Remote) -> PhoneHandlers:
 
 
 async def pair(phones: PhoneHandlers, **args: object) -> str:
-    found: Any = await phones.pair(Call("phone", {"lan": "", **args}))
+    found: Any = await phones.pair(Call("dashboard.phone", {"lan": "", **args}))
     return found["url"].partition("#code=")[2]
 
 
@@ -79,7 +79,7 @@ async def test_only_the_newest_code_pairs_and_only_with_the_rights_that_were_giv
     assert ticket is not None
     assert (ticket.consents, ticket.subject, ticket.life_s) == ({"say"}, ON_LAN, 90 * 86_400)
     third = await pair(phones)
-    await phones.revoke(Call("phone.revoke", {}))
+    await phones.revoke(Call("dashboard.phone.revoke", {}))
     assert store.take_code_untrusted(third) is None
 
 
@@ -88,7 +88,7 @@ async def test_no_phone_gets_full_control_through_a_relay(phones: PhoneHandlers)
         await pair(phones, via="relay", full=True)
     await phones.remote.tokens.mint(Ticket("device", "phone", subject=VIA_RELAY))
     with pytest.raises(Refused, match="full control"):
-        await phones.set_rights(Call("phone.set", {"device": "phone", "full": True}))
+        await phones.set_rights(Call("dashboard.phone.set", {"device": "phone", "full": True}))
 
 
 async def test_phones_are_few_and_revoking_takes_only_those_that_are_meant(
@@ -101,8 +101,8 @@ async def test_phones_are_few_and_revoking_takes_only_those_that_are_meant(
     with pytest.raises(Refused, match="paired already"):
         await pair(phones)
     with pytest.raises(Usage, match="no device has"):
-        await phones.revoke(Call("phone.revoke", {"device": ""}))
-    await phones.revoke(Call("phone.revoke", {"device": "watch"}))
+        await phones.revoke(Call("dashboard.phone.revoke", {"device": ""}))
+    await phones.revoke(Call("dashboard.phone.revoke", {"device": "watch"}))
     code = await pair(phones)
     await phones.remote.end_way(ON_LAN)
     assert ([token.name for token in store.listed()], store.has_code(code)) == (["phone"], False)
@@ -182,16 +182,16 @@ async def test_a_token_for_a_script_only_reads_unless_more_is_asked_for(
     web: Web, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     made = TokenHandlers(web.tokens, None, "")
-    await made.token(Call("api.token", {"name": "chart", "expires": "1h"}))
-    await made.token(Call("api.token", {"name": "cron", "work": True}))
+    await made.token(Call("dashboard.token", {"name": "chart", "expires": "1h"}))
+    await made.token(Call("dashboard.token", {"name": "cron", "work": True}))
     assert [("work" in token.rights, bool(token.expires_ms)) for token in web.tokens.listed()] == [
         (False, True),
         (True, False),
     ]
     monkeypatch.setattr(tokens, "TOKENS_MAX", 1)
     with pytest.raises(Refused, match="tokens of this kind"):
-        await made.token(Call("api.token", {"name": "further"}))
-    await made.revoke(Call("api.revoke", {"token": "cron"}))
+        await made.token(Call("dashboard.token", {"name": "further"}))
+    await made.revoke(Call("dashboard.revoke", {"token": "cron"}))
     assert [token.name for token in web.tokens.listed()] == ["chart"]
 
 
@@ -217,7 +217,7 @@ async def test_the_phones_of_an_earlier_relay_are_revoked(remote: Remote) -> Non
     await remote.tokens.mint(Ticket("device", "phone", subject=VIA_RELAY))
     for way, count in ((first, 1), (second, 0)):
         with pytest.raises(OurFault):
-            async with Tunnel(remote, valid, valid, valid, saved).open(way, Call("phone", {})):
+            async with Tunnel(remote, valid, valid, valid, saved).open(way, Call("dashboard.phone", {})):
                 pass
         assert len(remote.tokens.listed()) == count
 
@@ -239,7 +239,9 @@ async def test_the_secret_topic_of_a_push_is_saved_but_not_repeated(remote: Remo
     home = find_home(str(tmp_path), {})
     live = LiveSettings(home, load_settings(home, {}), {}, lambda *_: None)
     notices: Any = SimpleNamespace(try_line=returning(""))
-    found: Any = await set_push(home, live, notices, remote, Call("phone.push", {"url": "https://ntfy.test/canary"}))
+    found: Any = await set_push(
+        home, live, notices, remote, Call("dashboard.phone.push", {"url": "https://ntfy.test/canary"})
+    )
     assert ("inbox=any" in found["rule"], "canary" in found["rule"]) == (True, False)
     assert "canary" in home.config_file.read_text()
 
@@ -253,5 +255,5 @@ async def test_no_port_is_opened_on_a_relay_that_has_left(remote: Remote, relay:
     parts.until_ms = parts.due_ms
     way = RelayWay("relay.test", "https://authority.test", base32(bytes(16)))
     with pytest.raises(Refused, match="the relay has left the fleet"):
-        async with Tunnel(remote, parts, RemotePorts(parts), parts, parts).open(way, Call("phone", {})):
+        async with Tunnel(remote, parts, RemotePorts(parts), parts, parts).open(way, Call("dashboard.phone", {})):
             pass

@@ -34,9 +34,11 @@ async def test_a_revocation_fails_while_a_machine_that_may_have_a_phone_is_away(
     home = SimpleNamespace(phone_dir=tmp_path)
     node: Any = SimpleNamespace(get=lambda feature: parts, home=home, replica=replica, channels=None)
     with pytest.raises(Unreachable, match="the link broke"):
-        await FleetPhones(node, None).forward(Call("phone.remote", {"operation": "phone", "machine": "mini"}))
+        await FleetPhones(node, None).forward(
+            Call("dashboard.phone.remote", {"operation": "dashboard.phone", "machine": "mini"})
+        )
     restarted = FleetPhones(node, None)
     with pytest.raises(Unreachable) as failed:
-        await restarted.revoke(Call("phone.revoke", {}))
+        await restarted.revoke(Call("dashboard.phone.revoke", {}))
     assert "a phone there still has access" in failed.value.message
-    assert await restarted.revoke(Call("phone.revoke", {"only_here": True})) == {"revoked": []}
+    assert await restarted.revoke(Call("dashboard.phone.revoke", {"only_here": True})) == {"revoked": []}

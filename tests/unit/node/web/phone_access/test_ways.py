@@ -146,4 +146,4 @@ async def test_a_relay_is_not_offered_at_a_private_address(tmp_path):
     desk.node.overlay = SimpleNamespace(addresses_of=lambda node: ["192.168.1.5:7"])
     parts = SimpleNamespace(refuse_on_relay=lambda: None, saved=SimpleNamespace(state=None))
     with pytest.raises(Refused, match="no public address of mini"):
-        await Setup(desk.node, parts, parts, parts, parts).offer(Call("phone.way", {"via": "mini"}))
+        await Setup(desk.node, parts, parts, parts, parts).offer(Call("dashboard.phone.way", {"via": "mini"}))

@@ -29,5 +29,5 @@ def test_a_debug_bundle_is_not_written_through_a_link_that_appears_meanwhile(
 
 
 def test_metrics_without_a_token_are_not_served_to_the_network(cli: Dialogue) -> None:
-    cli.replies["metrics"] = OurFault("the node ends the command before any port is opened")
+    cli.replies["self.metrics"] = OurFault("the node ends the command before any port is opened")
     assert "only on the loopback" in cli.run("self", "metrics", "--serve", "0.0.0.0:9464").err
