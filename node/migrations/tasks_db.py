@@ -63,8 +63,16 @@ def _split_agreed_setups(connection: Connection) -> None:
         connection.execute("DELETE FROM agreed_setup WHERE id = ?", (row,))
     for clone, parts in clones.items():
         # Going back from 0.10.0 to an earlier release has left the rows of both.
-        answers = [*map(decode_answer, parts["answer"]), from_earlier_rows(parts)]
+        answers = [*map(_from_earlier_answer, parts["answer"]), from_earlier_rows(parts)]
         clone_tables.put_answer(connection, clone, encode_answer(reduce(with_noes, answers)))
+
+
+def _from_earlier_answer(text: bytes) -> CloneAnswer:
+    """Convert an answer of 0.10.0, which stored a no to agents only for the folder."""
+    answer = decode_answer(text)
+    if answer.agents_folder.is_closed and not answer.folder.is_closed:
+        answer.agents_paths = False
+    return answer
 
 
 @dataclass(frozen=True, slots=True)

@@ -93,9 +93,6 @@ class Notebooks:
         self._database, self.agent_dirs, self.author = database, agent_dirs, author
         self._turn = trio.CapacityLimiter(1)
         self._tops = database.read(store.clones)
-        for one in database.read(store.digests).values():
-            if one.key == one.roots:  # Versions up to 0.9.0 left the name out of the key.
-                database.write_now(store.change_key, one, folders.named_key(one.roots, one.project))
         self.digests = database.read(store.digests)
         self.folders: dict[Path, Folder] = {}
         self.revision = 0

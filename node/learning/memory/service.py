@@ -5,6 +5,7 @@ from __future__ import annotations
 import math
 import secrets
 from functools import partial
+from pkgutil import resolve_name
 from typing import Any
 
 import trio
@@ -51,6 +52,8 @@ async def open_memory(node: Node, nursery: Supervisor) -> Memory:
 
     database = await trio.to_thread.run_sync(open_database, node.home, "memory.db")
     node.get(MEMORY_SWITCH).resources.callback(database.close)
+    # Found by its name, because the code for earlier formats stands above this room.
+    await database.write(resolve_name("node.migrations.memory_db:add_names_to_keys"))
     books = await trio.to_thread.run_sync(Notebooks, database, node.live.current.agent_folders[NOTES_AGENT], author)
     node.get(MEMORY_SWITCH).resources.push_async_callback(books.stop)
     return Memory(node, books, nursery)

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import os
 from collections.abc import Iterable
-from dataclasses import replace
 from pathlib import Path
 
 from mesh.base.codec import decode_untrusted, encode
@@ -69,15 +68,6 @@ def put_notes(connection: Connection, repository: NotedRepository, before: Notes
         (key, repository.roots, repository.project, digest_of(key, after), pack(repository, after)),
     )
     put_history(connection, key, before, after, now_ms)
-
-
-def change_key(connection: Connection, old: NotedRepository, key: str) -> None:
-    """Move all that is stored about a repository to another key."""
-    joined = join(notes(connection, old.key), notes(connection, key))
-    put_notes(connection, replace(old, key=key), joined, joined, 0)
-    connection.execute("DELETE FROM notebooks WHERE key = ?", (old.key,))
-    for table in ("shown", "history", "waiting", "declined", "indexes"):
-        connection.execute(f"UPDATE OR REPLACE {table} SET key = ? WHERE key = ?", (key, old.key))
 
 
 def put_history(connection: Connection, key: str, before: Notes, after: Notes, now_ms: int) -> None:

@@ -701,9 +701,6 @@ def rename_file(connection: Connection, old_path: str, new_path: str) -> None:
 
 def prune(connection: Connection, now_ms: int) -> None:
     """Delete sessions whose last transcript was deleted KEEP_D days ago, with their decisions, and old observations."""
-    for (path,) in list(connection.execute("SELECT path FROM files WHERE size=0")):  # As an older version stored them.
-        if concealed(path) != path:
-            connection.execute("UPDATE OR IGNORE files SET path=? WHERE path=?", (concealed(path), path))
     limit_ms = now_ms - KEEP_D * DAY_MS
     old = connection.execute("SELECT DISTINCT agent, session FROM files WHERE gone_ms < ?", (limit_ms,)).fetchall()
     for agent, session in old:

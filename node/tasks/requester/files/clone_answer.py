@@ -107,9 +107,6 @@ def asked_id(path: str) -> str:
 def decode_answer(text: str | bytes) -> CloneAnswer:
     """Convert an answer from its stored JSON."""
     fields = json.loads(text)
-    # Before agents had an answer of their own about the paths, a no to agents was stored only for the folder.
-    if fields["agents_folder"]["is_closed"] and not fields["folder"]["is_closed"]:
-        fields.setdefault("agents_paths", False)
     return CloneAnswer(**fields | {name: Machines(**fields[name]) for name in ("folder", "agents_folder")})
 
 

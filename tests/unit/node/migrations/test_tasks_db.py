@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import json
 from collections.abc import Iterable, Iterator
 from contextlib import closing, contextmanager
 from pathlib import Path
@@ -15,7 +16,7 @@ from mesh.base.errors import Damaged
 from mesh.base.names import NodeId, TaskId
 from node.base.messages.tasks import TaskSpec
 from node.migrations.tasks_db import _EarlierOptions
-from node.tasks.requester.files.clone_answer import CloneAnswer, decode_answer, encode_answer
+from node.tasks.requester.files.clone_answer import CloneAnswer, Machines, decode_answer, encode_answer
 from node.tasks.state import clone_tables
 from node.tasks.state.clone_tables import Deletion
 from node.tasks.state.store import SCHEMA, TaskStore
@@ -67,6 +68,13 @@ def test_the_rows_of_two_releases_give_the_noes_of_both_and_no_further_yes(tmp_p
     earlier = [("yes", b""), ("send", b":.env"), ("declined", b":notes"), ("later", b""), ("later", b":auto=0")]
     answer = answer_of(tmp_path, ("answer", later), *earlier)
     assert answer == CloneAnswer(install=False, auto=False, ports=[], declined=["notes"], kept=["keys"])
+
+
+@pytest.mark.parametrize(("is_closed", "expected"), [(False, None), (True, False)])
+def test_a_stored_yes_does_not_cover_agents_and_a_stored_no_to_them_covers_private_files(tmp_path, is_closed, expected):
+    fields = json.loads(encode_answer(CloneAnswer(paths=[".env"], agents_folder=Machines(is_closed=is_closed))))
+    del fields["agents_paths"]
+    assert answer_of(tmp_path, ("answer", json.dumps(fields).encode())).agents_paths is expected
 
 
 def test_only_setup_scripts_stay_in_their_table_and_no_id_is_missed(tmp_path: Path):

@@ -10,6 +10,7 @@ import pytest
 from hive.unit import Context
 from node.base.agents.transcript import TEXT_CHARS_MAX
 from node.hooks.event import HookEvent
+from node.migrations.sessions_db import conceal_paths
 from node.sessions.transcripts import ingest, store
 from node.sessions.transcripts.store import DAY_MS
 from tests.support.fakes.learner import edit, open_machine, run, session
@@ -159,6 +160,7 @@ async def test_a_path_that_an_older_version_stored_with_a_secret_stays_one_file(
     await machine.watcher.database.write(
         lambda connection: connection.execute("UPDATE files SET size=0, path=?", (str(path),)).get
     )
+    await machine.watcher.database.write(conceal_paths)
     await machine.learn(run(made, "make"))
     assert [row[0] for row in store.known_files(machine.watcher.database.reader)] == [str(path)]
 

@@ -11,7 +11,7 @@ from mesh.base.errors import Refused
 from mesh.base.names import base32
 from node.base.operations.questions import YES, Answer, Question
 from node.tasks.requester.files.change_answer import show_or_change
-from node.tasks.requester.files.clone_answer import CloneAnswer, Machines, decode_answer, encode_answer
+from node.tasks.requester.files.clone_answer import Machines
 from node.tasks.requester.files.folder_notes import not_sent_notes
 from tests.support.fakes.clone_answer import answer_clone
 from tests.support.fakes.desk import AGENT, call, open_desk, refused
@@ -113,10 +113,3 @@ async def test_a_retry_or_move_of_an_agents_command_is_checked_again(tmp_path):
         await answer_clone(desk.context, shop, agents_paths=False)
         with refused("declined"):
             await desk.tasks.retry(second.key)
-
-
-def test_a_stored_yes_does_not_cover_agents_and_a_stored_no_to_them_covers_private_files():
-    for is_closed, expected in ((False, None), (True, False)):
-        fields = json.loads(encode_answer(CloneAnswer(paths=[".env"], agents_folder=Machines(is_closed=is_closed))))
-        del fields["agents_paths"]
-        assert decode_answer(json.dumps(fields)).agents_paths is expected
