@@ -3,8 +3,7 @@
 from dataclasses import replace
 
 from mesh.base.db import Connection
-from node.learning.memory import store
-from node.learning.memory.folders import named_key
+from node.learning.memory import folders, store
 from node.learning.memory.merge import join
 
 
@@ -13,7 +12,7 @@ def add_names_to_keys(connection: Connection) -> None:
     for old in store.digests(connection).values():
         if old.key != old.roots:
             continue
-        key = named_key(old.roots, old.project)
+        key = folders.named_key(old.roots, old.project)
         joined = join(store.notes(connection, old.key), store.notes(connection, key))
         store.put_notes(connection, replace(old, key=key), joined, joined, 0)
         connection.execute("DELETE FROM notebooks WHERE key = ?", (old.key,))

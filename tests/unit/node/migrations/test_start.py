@@ -5,6 +5,7 @@ from __future__ import annotations
 import os
 from pathlib import Path
 from types import SimpleNamespace
+from unittest.mock import AsyncMock
 
 import pytest
 
@@ -32,7 +33,7 @@ class OldNode:
         self.home = find_home(str(folder), {})
         write(folder, {NODE_KEY: ""})
         os.utime(folder / NODE_KEY, (JOINED_S, JOINED_S))
-        self.databases = {"mesh.db": SimpleNamespace(reader=None)}
+        self.databases = {"mesh.db": SimpleNamespace(reader=None), "sessions.db": AsyncMock()}
         since_s = {ME: JOINED_S, ADMIN: 1, ASKED: 1, LATER: JOINED_S + 1}
         self.certificates = {
             key: SimpleNamespace(not_before_s=at_s, invite=b"invite", issuer=ADMIN) for key, at_s in since_s.items()
