@@ -1,4 +1,4 @@
-"""The explanation of a lesson for ``hive show``: every number of its score, the reason for its state, and signs of
+"""The explanation of a lesson for ``lesson show``: every number of its score, the reason for its state, and signs of
 abuse.
 """
 

@@ -12,7 +12,7 @@ from mesh.base.db import Connection
 from mesh.base.errors import Refused
 
 FORGOTTEN_MAX = 10_000
-"""Forgotten lessons on record; ``hive forget`` of one more is refused (``limit``)."""
+"""Forgotten lessons on record; ``lesson remove`` of one more is refused (``limit``)."""
 ACCEPTED_MAX = 10_000
 """Lessons that are accepted on one machine; one more is refused (``limit``)."""
 

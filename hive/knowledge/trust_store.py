@@ -15,7 +15,7 @@ from mesh.base.errors import Refused, Usage
 from mesh.base.names import OwnerId
 
 MUTED_MAX = 10_000
-"""Muted lessons; ``hive mute`` of one more is refused (``limit``)."""
+"""Muted lessons; ``lesson mute`` of one more is refused (``limit``)."""
 
 TABLES = """
 CREATE TABLE IF NOT EXISTS trust(

@@ -1,4 +1,4 @@
-"""The JSON file of ``hive export`` and ``hive import``."""
+"""The JSON file of ``lesson export`` and ``lesson import``."""
 
 from __future__ import annotations
 

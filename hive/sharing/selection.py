@@ -1,5 +1,5 @@
-"""Selection of the units that leave this machine, and of their readers. Publishing, ``hive preview`` and
-``hive export`` all use it.
+"""Selection of the units that leave this machine, and of their readers. Publishing, ``lesson share list`` and
+``lesson export`` all use it.
 """
 
 from __future__ import annotations

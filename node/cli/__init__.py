@@ -1,4 +1,4 @@
-"""The command line and the full screen (``tui``). It may import every room, and loads only what a command needs.
+"""The command line and the full screen (``fleet tui``). It may import every room, and loads only what a command needs.
 
 Most commands call an operation of the running node, and print its result. Start with ``entry``, which lists them.
 """

@@ -1,4 +1,4 @@
-"""Handlers of ``inbox`` and ``answer``, for the requests of tasks and sessions alike."""
+"""Handlers of ``inbox`` and ``inbox answer``, for the requests of tasks and sessions alike."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Handlers of ``idle``, and the clock that starts idle work as an ordinary job."""
+"""Handlers of ``job idle``, and the clock that starts idle work as an ordinary job."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Gathers why machines are not reached, so that ``doctor``, ``peers`` and failed commands say the same."""
+"""Gathers why machines are not reached, so that ``doctor``, ``machine list`` and failed commands say the same."""
 
 from __future__ import annotations
 

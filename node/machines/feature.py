@@ -1,4 +1,4 @@
-"""Declarations of ``status``, ``peers``, ``config``, ``down`` and ``events``."""
+"""Declarations of ``status``, ``machine list``, ``config``, ``down`` and ``self events``."""
 
 from __future__ import annotations
 
@@ -44,9 +44,9 @@ MACHINES: Feature[MachineHandlers] = Feature(
     operations=(
         Operation(replies.STATUS, "status", agents="unchecked"),
         Operation(replies.PEERS, "peers", agents="unchecked"),
-        Operation("machine.forget", "peers_forget", agents="refused"),
-        Operation("mesh.show", "mesh_show", agents="allowed"),
-        Operation("machine.key.show", "mesh_identity", agents="allowed"),
+        Operation("machine.forget", "forget", agents="refused"),
+        Operation("mesh.show", "list_keys", agents="allowed"),
+        Operation("machine.key.show", "show_key", agents="allowed"),
         Operation("machine.key.root.apply", "root_apply", agents="refused"),
         Operation("machine.discover", "discover", agents="allowed"),
         Operation("machine.connect", "connect", agents="refused"),

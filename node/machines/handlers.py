@@ -1,4 +1,4 @@
-"""Handlers of ``status``, ``peers``, ``mesh``, ``discover`` and ``connect``."""
+"""Handlers of ``status``, ``machine list``, ``machine key``, ``machine discover`` and ``machine connect``."""
 
 from __future__ import annotations
 
@@ -220,7 +220,7 @@ class MachineHandlers:
         """List the other machines without forgotten ones."""
         return [member for member in self.replica.members() if not self.forgotten.hides(member)]
 
-    async def peers_forget(self, call: Call) -> object:
+    async def forget(self, call: Call) -> object:
         """Remove gone and expelled machines, named ones or all, from the lists of all machines of this owner."""
         listed = self._listed()
         names = call.texts("nodes", count_max=64, bytes_max=256)
@@ -260,7 +260,7 @@ class MachineHandlers:
         rights = [{"right": right, "answer": one.word, "because": one.because} for right, one in answers.items()]
         return row | {"rights": rights} if in_full else row
 
-    async def mesh_show(self, call: Call) -> object:
+    async def list_keys(self, call: Call) -> object:
         """Return the mesh and its members, as far as this machine knows them; with ``labels``, also the names that
         people are shown.
         """
@@ -297,7 +297,7 @@ class MachineHandlers:
         end_s = None if certified is None else certified.not_after_s
         return rfc3339(None if end_s is None else end_s * 1000)
 
-    async def mesh_identity(self, call: Call) -> object:
+    async def show_key(self, call: Call) -> object:
         """Return this machine's identity, whose fingerprint people compare."""
         me = self.replica.me
         return {

@@ -1,4 +1,4 @@
-"""Handlers of ``config``, ``down`` and ``events`` on the running node."""
+"""Handlers of ``config``, ``down`` and ``self events`` on the running node."""
 
 from __future__ import annotations
 

@@ -137,7 +137,7 @@ SHARES: Feature[ShareHandlers] = Feature(
     _open_shares,
     operations=(
         Operation("share.add", "share", agents="refused"),
-        Operation(replies.SHARE_REMOVE, "unshare", agents="refused"),
+        Operation(replies.SHARE_REMOVE, "remove", agents="refused"),
         Operation(replies.SHARE_LIST, "list_shares", agents="allowed"),
         Operation("share.index.ask", "ask", agents="allowed"),
         Operation("rule.assign", "projects.assign", agents="refused"),

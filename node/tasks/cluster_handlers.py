@@ -1,4 +1,4 @@
-"""Operations of ``cluster add|list|remove``, and the job that probes a new cluster."""
+"""Operations of ``machine cluster add|list|remove``, and the job that probes a new cluster."""
 
 from __future__ import annotations
 

@@ -106,7 +106,7 @@ from node.tasks.worker.workspace.stable_folder import find_renamed
 LISTED_MS = 24 * 3_600_000
 """Age up to which `tasks` lists ended tasks; with `--all` it lists older ones too."""
 ALL_MS = 366 * 24 * 3_600_000
-"""Age up to which `tasks --all` lists ended tasks."""
+"""Age up to which `task list --all` lists ended tasks."""
 QUEUE_KNOWN_S = 10
 """Time without contact to a worker after which a task's place in its queue is unknown."""
 

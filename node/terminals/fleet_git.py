@@ -1,5 +1,5 @@
 """The git state of checkouts in ``fleet``, kept current by hooks and shared with the owner's other machines;
-``worktrees``.
+``terminal worktrees``.
 """
 
 from __future__ import annotations

@@ -1,5 +1,5 @@
-"""Handlers of ``rename``, ``restart``, ``kill``, ``rm`` and ``down --terminals``, and the commands of tasks for
-terminals.
+"""Handlers of ``terminal rename``, ``terminal restart``, ``terminal kill``, ``terminal remove`` and
+``down --terminals``, and the commands of tasks for terminals.
 """
 
 from __future__ import annotations

@@ -1,4 +1,4 @@
-"""Handler of ``new``."""
+"""Handler of ``terminal new``."""
 
 from __future__ import annotations
 

@@ -85,7 +85,7 @@ class Row:
     quiet: int
 
     def as_json(self, label: str | None, answer: Answer | None) -> dict[str, Any]:
-        """Return the fields that ``access audit --json`` prints."""
+        """Return the fields that ``share audit --json`` prints."""
         try:
             question = json.loads(f'"{self.question}"')
         except ValueError:

@@ -104,7 +104,7 @@ class GrantRow:
         return "expired" if wall_ms >= self.expires_ms else "active"
 
     def as_json(self, wall_ms: int) -> dict[str, Any]:
-        """Return the fields that ``access list --json`` prints; the token and its hash are not among them."""
+        """Return the fields that ``share list --outsider --json`` prints; the token and its hash are not among them."""
         return {
             **self._public(),
             "state": self.state(wall_ms),
@@ -116,7 +116,7 @@ class GrantRow:
         }
 
     def granted_json(self, token: str) -> dict[str, Any]:
-        """Return the fields that ``access grant --json`` prints once, with the token."""
+        """Return the fields that ``share add --outsider --json`` prints once, with the token."""
         return {"grant": base32(self.grant), "token": token, **self._public()}
 
     def _public(self) -> dict[str, Any]:

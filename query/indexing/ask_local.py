@@ -44,7 +44,7 @@ def ask_local(
         reranker: The semantic stage, if it is installed.
 
     Returns:
-        The answer as ``query ask --json`` prints it. ``stale`` is true if HEAD has moved since indexing or the
+        The answer as ``share index ask --json`` prints it. ``stale`` is true if HEAD has moved since indexing or the
         repository is gone, and None if that is unknown.
 
     Raises:

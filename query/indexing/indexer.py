@@ -69,7 +69,7 @@ class IndexReport:
     warning: str | None = None
 
     def as_json(self) -> dict[str, Any]:
-        """Return the report as ``query index --json`` prints it."""
+        """Return the report as ``share index build --json`` prints it."""
         return {name: getattr(self, name) for name in self.__slots__}
 
 

@@ -19,7 +19,7 @@ from query.search.index import Index
 
 
 def index_status(index_dir: Path, project: str, *, with_files: bool) -> dict[str, Any]:
-    """Describe an index as ``query status --json`` prints it; without its ledger the counts are None.
+    """Describe an index as ``share index status --json`` prints it; without its ledger the counts are None.
 
     Raises:
         Usage: The project has no index.

@@ -149,7 +149,7 @@ def _rank(case: Case, places: Sequence[str]) -> int | None:
 
 
 def summary(judged: Sequence[Judged]) -> dict[str, Any]:
-    """Compute the figures that ``query eval --json`` prints; each ranker is compared with the one before it."""
+    """Compute the figures that ``share index eval --json`` prints; each ranker is compared with the one before it."""
     answerable = [one for one in judged if one.case.gold]
     others = [one for one in judged if not one.case.gold]
     names = [name for name in judged[0].ranks if all(name in one.ranks for one in judged)]

@@ -1,5 +1,5 @@
-"""Public address of the outsiders' server, which it records at its start so that ``access grant`` can print working
-commands, and the lock that tells whether a server is running.
+"""Public address of the outsiders' server, which it records at its start so that ``share add --outsider`` can print
+working commands, and the lock that tells whether a server is running.
 """
 
 from __future__ import annotations

@@ -24,7 +24,7 @@ class Form(NamedTuple):
     """All settings, from one reading of the file.
 
     Attributes:
-        rows: As ``config show --json`` prints them, but with the secrets of rules.
+        rows: As ``config list --json`` prints them, but with the secrets of rules.
         warnings: Ignored parts of the file.
         file_hash: SHA-256 of the file.
     """

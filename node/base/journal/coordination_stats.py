@@ -1,4 +1,4 @@
-"""Statistics of mail, claims and roles, counted from the rows of ``events``. No I/O."""
+"""Statistics of mail, claims and roles, counted from the rows of ``self events``. No I/O."""
 
 from __future__ import annotations
 

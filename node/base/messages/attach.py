@@ -1,5 +1,5 @@
-"""Messages between ``attach`` or ``type`` and the machine of a terminal; the command's own node passes them on
-unchanged.
+"""Messages between ``terminal attach`` or ``terminal type`` and the machine of a terminal; the command's own node
+passes them on unchanged.
 
 Times are of the steady clock of the terminal's machine, as :mod:`node.base.system.late_keys` describes.
 

@@ -210,7 +210,7 @@ class ItemAdvice:
         return f"{opening}: {'; '.join(one.text for one in self.because[:3])}"
 
     def json(self) -> dict[str, object]:
-        """Convert it to the object of ``hive advise``."""
+        """Convert it to the object of ``rule test --lessons``."""
         because = [{"lesson": one.lesson or None, "owner": one.owner or None, "text": one.text} for one in self.because]
         return {"advice": self.advice, "score": (self.score - SCORE_ZERO) / 1000, "because": because}
 

@@ -1,4 +1,4 @@
-"""Messages of ``open`` and ``put``: each request opens a channel to the machine of a terminal or session.
+"""Messages of ``open`` and ``terminal put``: each request opens a channel to the machine of a terminal or session.
 
 Closing the channel before the empty ``Piece`` resets the connection or discards the file. ``Connect`` can name
 ``task:ID`` in place of a terminal.

@@ -1,4 +1,4 @@
-"""Messages between machines of one owner for ``record``, ``session export`` and ``skills``."""
+"""Messages between machines of one owner for ``session record``, ``session export`` and ``lesson skills``."""
 
 from __future__ import annotations
 

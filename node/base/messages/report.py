@@ -1,4 +1,4 @@
-"""Messages between machines of one owner for ``report``."""
+"""Messages between machines of one owner for ``fleet report``."""
 
 from __future__ import annotations
 

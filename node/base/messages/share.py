@@ -64,7 +64,7 @@ class AskIndex:
 
 @dataclass(frozen=True, slots=True)
 class IndexAnswer:
-    """Answer to :class:`AskIndex`, as ``query ask --json`` prints it."""
+    """Answer to :class:`AskIndex`, as ``share index ask --json`` prints it."""
 
     json: Annotated[bytes, Size(1, ANSWER_BYTES_MAX)]
 

@@ -1,4 +1,4 @@
-"""Messages between machines of one owner for ``update``.
+"""Messages between machines of one owner for ``machine update``.
 
 The updated machine repeats ``UpdateReport`` until the reply is ``noted``. These messages never change, since they pass
 between machines of different revisions.

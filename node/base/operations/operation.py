@@ -13,6 +13,7 @@ class Operation(NamedTuple):
     """An operation that commands, routes and tools call by its name.
 
     Attributes:
+        name: The words of its command joined by dots, and further ones for an option or a step.
         handler: Its method on the feature's service, such as ``send`` or ``files.export``.
         agents: ``refused`` if it grants access, removes caution, changes what the hive believes or speaks for the user.
             ``allowed`` tells the handler the calling agent, to which it gives only that agent's project. ``unchecked``

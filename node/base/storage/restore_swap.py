@@ -1,4 +1,4 @@
-"""Last step of ``restore``: puts the prepared files in the place of a home's own, all or none.
+"""Last step of ``self restore``: puts the prepared files in the place of a home's own, all or none.
 
 They are completed in ``restore/staged``, and renaming that to ``restore/ready`` decides the restore. After that rename,
 the next start of the node finishes it, so a crash leaves the old state or the new one. Names are those of a home in one

@@ -15,7 +15,7 @@ from node.cli.names.targets import Target
 from node.cli.shared.tasks.task_id import add_task_id, task_id
 
 SCREEN_LINES = 1000
-"""Lines of a terminal that ``logs`` prints, the last; ``screen --lines`` gives more."""
+"""Lines of a terminal that ``logs`` prints, the last; ``terminal screen --lines`` gives more."""
 
 
 def register(parser: argparse.ArgumentParser) -> None:

@@ -93,7 +93,7 @@ def _is_unknown_name(error: NodeError) -> bool:
 
 
 def _confirm(console: Console, text: str, target: Target) -> None:
-    """Ask before a machine's name ends its agent: whoever types ``rm mini`` may mean the machine."""
+    """Ask before a machine's name ends its agent: whoever types ``terminal remove mini`` may mean the machine."""
     console.confirm(
         shown(f"{text} stands for the {target.label} on {target.machine}. End it?"),
         "nothing was ended",

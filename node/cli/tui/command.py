@@ -26,7 +26,7 @@ _SAVE_TITLE, _RESTORE_TITLE = b"\x1b[22;2t", b"\x1b[23;2t"
 
 
 def register(parser: argparse.ArgumentParser) -> None:
-    """Declare the arguments of ``tui``."""
+    """Declare the arguments of ``fleet tui``."""
     parser.add_argument("id", metavar="ID", nargs="?", help="begin in this terminal, or on the page of this JOB[/STEP]")
     parser.add_argument(
         "--keys",

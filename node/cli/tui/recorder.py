@@ -1,4 +1,4 @@
-"""``tui --record``: copies the screen whenever it changes, and writes the copies as an animation at the end."""
+"""``fleet tui --record``: copies the screen whenever it changes, and writes the copies as an animation at the end."""
 
 from __future__ import annotations
 

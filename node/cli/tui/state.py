@@ -36,7 +36,7 @@ _Listed = TypeVar("_Listed", "replies.Session", "replies.Task", "replies.Job", R
 
 @dataclass(slots=True)
 class FleetState:
-    """Results of ``fleet --all``, ``inbox``, ``tasks``, ``peers``, ``status`` and ``hold status``.
+    """Results of ``fleet --all``, ``inbox``, ``task list``, ``machine list``, ``status`` and ``fleet holds``.
 
     Attributes:
         me: The field ``node`` of ``status``.

@@ -1,4 +1,4 @@
-"""Handlers of ``session context`` and ``hive promote``, and the hand-over in a session's start context."""
+"""Handlers of ``session context`` and ``lesson add --evidence``, and the hand-over in a session's start context."""
 
 from __future__ import annotations
 

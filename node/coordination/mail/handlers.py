@@ -1,4 +1,4 @@
-"""Operations of ``send`` and ``mail``, and of the tools ``publish``, ``read_inbox``, ``take`` and ``ack``."""
+"""Operations of ``mail send`` and ``mail``, and of the tools ``publish``, ``read_inbox``, ``take`` and ``ack``."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Handlers of ``role``, and of the tools ``whoami`` and ``list_agents``."""
+"""Handlers of ``mail role``, and of the tools ``whoami`` and ``list_agents``."""
 
 from __future__ import annotations
 
@@ -144,7 +144,7 @@ class RoleHandlers:
         )
         check_not_reserved(address.role)
         named, folder, me = (_text(call, "session"), _text(call, "folder", PATH_BYTES_MAX), self.node.replica.me)
-        if call.flag("check"):  # ``new --role`` asks before it opens a terminal.
+        if call.flag("check"):  # ``terminal new --role`` asks before it opens a terminal.
             if party.kind != "person":
                 raise Refused(
                     _ONLY_ITSELF,

@@ -12,7 +12,7 @@ The optional model can propose such calls for the parts of a person's request (`
 The way of ``submit_task``:
 
 1. The node proves the session, asks a person if its agent has not (``approval``), and calls the operation of
-   ``delegate`` or ``job add`` for it (``start``). It remembers whom to tell of the end in ``gate/work.json``
+   ``delegate`` or ``job start --single`` for it (``start``). It remembers whom to tell of the end in ``gate/work.json``
    (``service``).
 2. On the worker the agent gets the MCP server with its gate (``node.tasks.agent.task_gate``,
    ``node.hooks.mcp.task_server``), and the node serves a socket there (``task_socket``).

@@ -36,7 +36,7 @@ RULES: Feature[RuleHandlers] = Feature(
         Operation("rule.add", "add", agents="allowed"),
         Operation("rule.remove", "remove", agents="refused"),
         Operation("rule.import", "may_import", agents="refused"),
-        Operation("rule.test.notices", "notify_test", agents="refused", command="rule test --notices"),
+        Operation("rule.test.notices", "test_notices", agents="refused", command="rule test --notices"),
     ),
 )
 

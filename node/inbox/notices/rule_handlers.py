@@ -1,4 +1,4 @@
-"""Handlers of ``rules add``, ``rules remove`` and ``notify test``, and the journal's rows of all changes to
+"""Handlers of ``rule add``, ``rule remove`` and ``rule test --notices``, and the journal's rows of all changes to
 the rules.
 """
 
@@ -57,7 +57,7 @@ def add_lines(home: Home, lines: Sequence[str], folder: str | None, *, by_agent:
     when the caller goes on with the rest.
 
     Returns:
-        The answer of ``rules add`` for the first line, with those for the following ones in ``more``.
+        The answer of ``rule add`` for the first line, with those for the following ones in ``more``.
 
     Raises:
         Usage, Damaged, OurFault: None was added.
@@ -152,7 +152,7 @@ class RuleHandlers:
         """Answer a caller that passed the caller check; the command then asks its questions and adds each line."""
         return {}
 
-    async def notify_test(self, call: Call) -> object:
+    async def test_notices(self, call: Call) -> object:
         """Send a test notice to each target."""
         return await self._notices.test(self._live.name())
 

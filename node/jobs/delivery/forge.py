@@ -41,7 +41,7 @@ LOGS_MAX = 3
 """Red checks whose words are read."""
 LOG_CHARS_MAX = 16_384
 CONTEXT = "hivemesh/verifier"
-"""Name of the commit status that ``job comment`` sets; it does not count as CI."""
+"""Name of the commit status that ``job pr comment`` sets; it does not count as CI."""
 STOPPED = frozenset({"cancelled", "stale", "action_required"})
 """States of a check that has ended without a verdict, which only a person can change."""
 GITEA_DRAFT = "WIP: "

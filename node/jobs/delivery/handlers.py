@@ -1,5 +1,5 @@
-"""Handlers of ``job prs``, ``job deliver``, ``job watch`` and ``job comment``, and the start of a job that is delivered
-as pull requests.
+"""Handlers of ``job pr list``, ``job pr open``, ``job pr watch`` and ``job pr comment``, and the start of a job that is
+delivered as pull requests.
 """
 
 from __future__ import annotations

@@ -222,7 +222,7 @@ def _cautions(job: Job, landings: int | None = None) -> str:
 
 
 def summary_of(job: Job, *, is_stuck: bool) -> str:
-    """Write the comment of ``job comment``: states, attempts and verdicts, and no words of agents or commands."""
+    """Write the comment of ``job pr comment``: states, attempts and verdicts, and no words of agents or commands."""
     rows = []
     for name, step in list(job.steps.items())[:100]:
         last = [one for one in step.results if one.attempt == step.attempt]

@@ -42,8 +42,8 @@ class Facts(NamedTuple):
 
 
 def document_of(job: Job, name: str, *, has_head: bool = True) -> str:
-    """Write a job's ``plan`` (a file that ``job edit``, ``job change`` and ``job run`` take), ``spec``, ``brainstorm``
-    or ``report``.
+    """Write a job's ``plan`` (a file that ``job revise edit``, ``job revise replace`` and ``job start --file`` take),
+    ``spec``, ``brainstorm`` or ``report``.
 
     Raises:
         Usage: The job has no such document.

@@ -1,4 +1,4 @@
-"""Handlers of ``profile``, and the connection of profiles to tasks, the inbox and other machines."""
+"""Handlers of ``job profile``, and the connection of profiles to tasks, the inbox and other machines."""
 
 from __future__ import annotations
 
@@ -48,7 +48,7 @@ from node.tasks.worker.setup_script import blob_id
 
 PATH_BYTES_MAX = 4_096
 VALUE_BYTES_MAX = 16 << 10
-"""Bytes of a value of ``profile edit``; a longer one is a usage error."""
+"""Bytes of a value of ``job profile edit``; a longer one is a usage error."""
 
 
 @dataclass(frozen=True, slots=True)

@@ -1,4 +1,4 @@
-"""Handlers of ``models``; the installed agents are asked for theirs, without a request to a model.
+"""Handlers of ``job models``; the installed agents are asked for theirs, without a request to a model.
 
 Claude Code lists its models in its reply to the control request ``initialize``, Codex's app server on ``model/list``.
 """

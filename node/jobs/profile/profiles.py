@@ -160,7 +160,7 @@ class Profiles:
         )
 
     async def show(self, repository: Repository) -> dict[str, Any]:
-        """Return the JSON of ``profile show``."""
+        """Return the JSON of ``job profile show``."""
         files, key = await trio.to_thread.run_sync(read_files, repository.top), key_of(repository)
         return record_json(self.record(repository), files.digests(), self._of(key).progress) | {
             "inbox": self._decisions.id_of(f"profile/{key}")

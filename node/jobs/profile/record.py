@@ -281,7 +281,7 @@ def checked_json(checked: Checked | None) -> dict[str, Any] | None:
 
 
 def record_json(record: Record, manifests: Mapping[str, str], progress: str = "") -> dict[str, Any]:
-    """Return the JSON of ``profile show``; its values are the proposed ones while there are any."""
+    """Return the JSON of ``job profile show``; its values are the proposed ones while there are any."""
     (state, why), shown, changed = (
         state_of(record, manifests, progress),
         record.proposal or record.used,

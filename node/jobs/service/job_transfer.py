@@ -1,4 +1,4 @@
-"""``job run --on``: a job goes to another machine with its tree, and its branch comes back for ``accept``.
+"""``job start --on``: a job goes to another machine with its tree, and its branch comes back for ``accept``.
 
 The other machine keeps the tree in a private repository without a checkout, which later jobs on the same repository
 share.

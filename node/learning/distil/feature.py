@@ -236,7 +236,7 @@ class _Distilling:
                 await changes.receive()
 
     async def _learn(self, learn: HandlerOf[replies.Fields], call: Call) -> replies.Fields:
-        """Distil at once what ``hive learn`` has read; a model takes too long to wait for."""
+        """Distil at once what ``lesson add`` has read; a model takes too long to wait for."""
         found = await learn(call)
         await self._offer()
         if self._may_ask():

@@ -186,7 +186,7 @@ class Lines(StateFile[GateState]):
         return ADVISE if self.damaged and mode == AUTO else mode
 
     def status(self, project: str, default: str) -> dict[str, Any]:
-        """Return the fields of ``gate status``; the counts need a node."""
+        """Return the fields of ``rule mode show``; the counts need a node."""
         modes = {
             "mode": self.mode(project, default),
             "project": project or None,

@@ -1,4 +1,4 @@
-"""Declarations of the ``hive`` commands for lessons."""
+"""Declarations of the ``lesson`` commands."""
 
 from __future__ import annotations
 

@@ -39,7 +39,7 @@ from node.learning.prompts.same_repository import readable_by
 NAMED_MAX = 200
 """Lessons that one command may name."""
 PROGRESS_S = 1.0
-"""Least time between two notes on the progress of ``hive learn``."""
+"""Least time between two notes on the progress of ``lesson add``."""
 
 _SHORT_PATTERN = re.compile(r"(?=.{1,60}\Z)[\w./:*=@-]{1,32}(?: [\w./:*=@-]{1,32}){0,4}", re.ASCII)
 _REFUSALS = {Verdict.FORGED: "its signature is forged", Verdict.HOLD: "its version lies in the future"}

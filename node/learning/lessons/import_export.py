@@ -1,4 +1,4 @@
-"""Handlers of ``hive export`` and ``hive import``."""
+"""Handlers of ``lesson export`` and ``lesson import``."""
 
 from __future__ import annotations
 

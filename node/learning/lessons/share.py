@@ -1,4 +1,4 @@
-"""Handlers of ``hive share``, ``hive hide`` and ``hive preview``."""
+"""Handlers of ``lesson share add``, ``lesson share remove`` and ``lesson share list``."""
 
 from __future__ import annotations
 

@@ -162,7 +162,7 @@ class Adviser:
     async def drill(
         self, confirmed: str | None, on_case: Callable[[Mapping[str, object]], Awaitable[None]]
     ) -> dict[str, Any]:
-        """Run the drill; returns the fields of ``gate drill``. An earlier pass ends at the model's first reply.
+        """Run the drill; returns the fields of ``rule drill``. An earlier pass ends at the model's first reply.
 
         Args:
             confirmed: The disclosure to which the person agreed.

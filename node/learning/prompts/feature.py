@@ -29,7 +29,7 @@ from node.tasks.feature import TASKS
 
 @dataclass(frozen=True, slots=True)
 class CurriculumHandler:
-    """Handler of ``hive curriculum``."""
+    """Handler of ``lesson list --prompt``."""
 
     teacher: Teacher
 

@@ -16,7 +16,7 @@ from node.base.journal.store import DecisionFilter, find_decisions, read_decisio
 from node.learning.gate.prompt import EXAMPLE
 
 Decision = dict[str, Any]
-"""A decision in the shape of ``gate decisions --json``."""
+"""A decision in the shape of ``rule log --json``."""
 
 ANSWERS = ("allow", "deny")
 LEARNED = ("evidence", "model")

@@ -51,7 +51,7 @@ class Insight(NamedTuple):
         return digest(f"{self.kind} {self.key}")[:16]
 
     def json(self, *, for_agent: bool) -> dict[str, object]:
-        """Return it as ``gate insights --json`` has it."""
+        """Return it as ``rule suggest --json`` has it."""
         command = shlex.join(["hivemesh", *self.words])
         text = self.text if for_agent or not self.quote else f"{self.quote.rstrip('.')}. {self.text}"
         return {"insight": self.id, "kind": self.kind, "project": self.project, "text": text, "command": command}

@@ -1,4 +1,4 @@
-"""Declaration of ``skills``."""
+"""Declaration of ``lesson skills``."""
 
 from __future__ import annotations
 

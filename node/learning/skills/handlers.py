@@ -1,4 +1,6 @@
-"""Handlers of ``skills``: lists what this machine lacks, shows one in full, and installs the bytes that were shown."""
+"""Handlers of ``lesson skills``: lists what this machine lacks, shows one in full, and installs the bytes that were
+shown.
+"""
 
 from __future__ import annotations
 
@@ -56,7 +58,7 @@ class Lists(NamedTuple):
 
 
 class SkillHandlers:
-    """Handlers of ``skills``. No list is stored: each call asks the other machines again."""
+    """Handlers of ``lesson skills``. No list is stored: each call asks the other machines again."""
 
     def __init__(self, node: Node, _: Supervisor) -> None:
         self._node = node

@@ -132,7 +132,7 @@ class SyncHandlers:
         return checks
 
     async def forget(self, forget: HandlerOf[replies.Changes], call: Call) -> replies.Changes:
-        """Run ``hive forget``, and remove the lesson from the files that it was exported to."""
+        """Run ``lesson remove``, and remove the lesson from the files that it was exported to."""
         before = self._exports.copies()
         result = await forget(call)
         await self.remove_ended(

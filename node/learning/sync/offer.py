@@ -136,8 +136,8 @@ def collect(folder: Path, named: Sequence[str], exported: Collection[str]) -> tu
     Args:
         folder: The user's Claude Code folder.
         named: Names of offers, or ``skills``; none means all.
-        exported: Allow rules that came from lessons. They stay, like the section of CLAUDE.md, so that ``hive forget``
-            finds every copy.
+        exported: Allow rules that came from lessons. They stay, like the section of CLAUDE.md, so that
+            ``lesson remove`` finds every copy.
     """
     try:
         skills = [

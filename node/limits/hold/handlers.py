@@ -1,4 +1,4 @@
-"""Handlers of ``hold on``, ``hold off`` and ``hold status``."""
+"""Handlers of ``fleet hold``, ``fleet release`` and ``fleet holds``."""
 
 from __future__ import annotations
 
@@ -52,7 +52,7 @@ LOOK_S = 0.25
 
 @dataclass(frozen=True, slots=True)
 class HoldHandlers:
-    """Handlers of ``hold``.
+    """Handlers of holds.
 
     Attributes:
         sessions: Lists the sessions of all machines.

@@ -132,7 +132,7 @@ class QuotaTracker:
         )
 
     def rows(self) -> list[dict[str, object]]:
-        """List the quotas for ``hold status``."""
+        """List the quotas for ``fleet holds``."""
         return [self._row(one) for one in self._standing()]
 
     def _row(self, one: Known) -> dict[str, object]:

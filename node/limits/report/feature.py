@@ -1,4 +1,4 @@
-"""Declaration of ``report``, which also notes when the user is present."""
+"""Declaration of ``fleet report``, which also notes when the user is present."""
 
 from __future__ import annotations
 

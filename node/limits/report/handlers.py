@@ -1,4 +1,4 @@
-"""Handler of ``report``, and the signs of the user's presence."""
+"""Handler of ``fleet report``, and the signs of the user's presence."""
 
 from __future__ import annotations
 

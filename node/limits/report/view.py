@@ -1,4 +1,4 @@
-"""Joins the items of all machines to the lists of ``report --json``."""
+"""Joins the items of all machines to the lists of ``fleet report --json``."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Handlers of ``access``: create, list, rotate and revoke outsiders' grants, and replicate them.
+"""Handlers of ``share`` for outsiders: create, list, rotate and revoke their grants, and replicate them.
 
 The grants database of the machine that answers the outsider decides. Grants are replicated, so that the owner's other
 machines can list and revoke them; a received revocation is applied regardless of clocks.
@@ -66,7 +66,7 @@ log = logging.getLogger(__name__)
 
 @dataclass(frozen=True, slots=True)
 class AccessHandlers:
-    """Handlers of ``access``.
+    """Handlers of ``share`` for outsiders.
 
     Attributes:
         home: Has the indexes, the server's address and the revocation file; None for a register that is outside any

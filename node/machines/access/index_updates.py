@@ -1,9 +1,9 @@
 """Index updates by the node: when git changes the HEAD of an indexed repository, a child process catches up.
 
 The node itself only calls ``stat`` and reads ignore files. The child indexes the commit if the owner chose that branch
-with ``query index --follow``, or has accepted its new text in the inbox. Otherwise it applies a changed ignore file,
-and records whether the index is stale. In each case it takes the text that the branch has lost out of the copy for
-outsiders.
+with ``share index build --follow``, or has accepted its new text in the inbox. Otherwise it applies a changed ignore
+file, and records whether the index is stale. In each case it takes the text that the branch has lost out of the copy
+for outsiders.
 """
 
 from __future__ import annotations

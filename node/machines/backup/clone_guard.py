@@ -1,4 +1,4 @@
-"""Clone guard of ``restore``: asks the machine's last addresses whether it still runs there.
+"""Clone guard of ``self restore``: asks the machine's last addresses whether it still runs there.
 
 Only the first message of a handshake is sent, and the answer proves the key. This side signs nothing that leaves it, so
 no machine sees a second one with that key. A machine that is off or elsewhere is not found;

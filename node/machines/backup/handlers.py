@@ -1,5 +1,5 @@
-"""The node's part in ``backup`` and ``debug bundle``. Both commands work without it; it checks the caller and adds what
-only it knows.
+"""The node's part in ``self backup`` and ``self debug``. Both commands work without it; it checks the caller and adds
+what only it knows.
 """
 
 from __future__ import annotations
@@ -17,7 +17,7 @@ from node.base.operations.call import Call
 
 @dataclass(frozen=True, slots=True)
 class BackupHandlers:
-    """Handlers of ``backup`` and ``debug bundle``."""
+    """Handlers of ``self backup`` and ``self debug``."""
 
     journal: Journal
     directory: Directory

@@ -1,5 +1,5 @@
-"""Moves this machine to another mesh, for ``leave``, ``join`` and ``pair``: stores the new identity and notifies the
-members of the old mesh.
+"""Moves this machine to another mesh, for ``machine leave``, ``join`` and ``machine pair``: stores the new identity and
+notifies the members of the old mesh.
 """
 
 from __future__ import annotations

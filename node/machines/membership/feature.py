@@ -114,8 +114,8 @@ MEMBERS: Feature[MemberHandlers] = Feature(
     "the upkeep of members",
     _open_members,
     operations=(
-        Operation("machine.remove.plan", "expel_plan", agents="allowed"),
-        Operation(replies.MACHINE_REMOVE, "expel", agents="refused"),
+        Operation("machine.remove.plan", "remove_plan", agents="allowed"),
+        Operation(replies.MACHINE_REMOVE, "remove", agents="refused"),
         Operation("machine.key.renew", "renew", agents="refused"),
         Operation("leave", "leave", agents="refused", command="machine leave"),
     ),

@@ -1,5 +1,5 @@
-"""Handlers of ``mesh rotate-key`` and ``mesh approve``: replace this machine's key, and approve another machine's new
-key.
+"""Handlers of ``machine key rotate`` and ``machine key approve``: replace this machine's key, and approve another
+machine's new key.
 """
 
 from __future__ import annotations

@@ -1,4 +1,6 @@
-"""Handlers of ``mesh renew``, ``expel`` and ``leave``, and the automatic renewal of certificates."""
+"""Handlers of ``machine key renew``, ``machine remove`` and ``machine leave``, and the automatic renewal of
+certificates.
+"""
 
 from __future__ import annotations
 
@@ -71,14 +73,14 @@ class MemberHandlers:
 
     # Expelling -------------------------------------------------------------------------------------------------
 
-    async def expel_plan(self, call: Call) -> object:
+    async def remove_plan(self, call: Call) -> object:
         """Return what an expulsion would do; changes nothing."""
         member = self._victim(call)
         await self._save_lessons()
         issued = self._issued(member, call)
         return self._plan(member, issued, self._kept(member, issued, call))
 
-    async def expel(self, call: Call) -> replies.Fields:
+    async def remove(self, call: Call) -> replies.Fields:
         """Expel a machine for good, with every key it had."""
         member = self._victim(call)
         issued = self._issued(member, call)

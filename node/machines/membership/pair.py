@@ -1,4 +1,4 @@
-"""Handler of ``pair``: connects two machines on one LAN, with a user at each of them.
+"""Handler of ``machine pair``: connects two machines on one LAN, with a user at each of them.
 
 Nothing is sent before the user has chosen the other machine by its name. Nothing is granted before the digits of each
 machine were typed on the other one. A machine never shows the digits that must be typed on it.
@@ -183,7 +183,7 @@ class _Attempts:
 
 @dataclass(frozen=True, slots=True)
 class PairHandlers:
-    """Handler of ``pair``.
+    """Handler of ``machine pair``.
 
     Attributes:
         letting_in: Handlers of ``invite`` and ``join``, whose functions pairing uses.

@@ -1,4 +1,4 @@
-"""Handler of ``mesh promote``: makes another machine an admin, and gives it the owner's key if it has the
+"""Handler of ``machine key promote``: makes another machine an admin, and gives it the owner's key if it has the
 same owner.
 """
 

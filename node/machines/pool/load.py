@@ -1,4 +1,4 @@
-"""Adds the workers' slots, GPUs and free disk to ``peers``, and their refusals to ``doctor``."""
+"""Adds the workers' slots, GPUs and free disk to ``machine list``, and their refusals to ``doctor``."""
 
 from __future__ import annotations
 

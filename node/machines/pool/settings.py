@@ -1,4 +1,6 @@
-"""Both ends of ``config --machine``, and the serving end of ``phone --machine``. That end makes every check."""
+"""Both ends of ``config --machine``, and the serving end of ``dashboard phone --machine``. That end makes every
+check.
+"""
 
 from __future__ import annotations
 

@@ -1,4 +1,6 @@
-"""The asking ends of the channels of ``update``: one carries an offer with its wheel, another the report of its end."""
+"""The asking ends of the channels of ``machine update``: one carries an offer with its wheel, another the report of its
+end.
+"""
 
 from __future__ import annotations
 

@@ -146,7 +146,7 @@ class Sender:
         """Offer a version to a machine, and wait for the end unless a person there has to answer.
 
         Returns:
-            The state, as in ``update --json``, and the reason or the id of the inbox item.
+            The state, as in ``machine update --json``, and the reason or the id of the inbox item.
 
         If cancelled: an update that has started goes on.
         """

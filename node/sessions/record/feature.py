@@ -1,4 +1,4 @@
-"""Declaration of the operation behind ``record`` and ``session export``."""
+"""Declaration of the operation behind ``session record`` and ``session export``."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Handler of the operation behind ``record`` and ``session export``: a whole conversation without secrets,
+"""Handler of the operation behind ``session record`` and ``session export``: a whole conversation without secrets,
 as a stream.
 """
 

@@ -55,7 +55,7 @@ _ANSWER = {
 
 
 def answer_untrusted(data: bytes, project: str, limit: int) -> dict[str, Any]:
-    """Parse an answer to the fields of ``query ask --json``.
+    """Parse an answer to the fields of ``share index ask --json``.
 
     Args:
         data: Any bytes.

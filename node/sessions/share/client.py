@@ -41,7 +41,7 @@ LIST_AGAIN_S, SILENT_S = 0.2, 30.0
 ANSWER_S = 40.0
 """Time limit for a question; then the machine is unreachable."""
 CONFIRM_S = 3.0
-"""Time for which ``share`` and ``unshare`` wait for other machines; slower ones are reported as pending."""
+"""Time for which ``share add|remove`` wait for other machines; slower ones are reported as pending."""
 PAUSE_S = 0.2
 """Pause between two lists that are read from one machine."""
 LOOK_S = 1.0
@@ -172,7 +172,7 @@ class ShareClient:
 
 
 def read_reply(reply: object, machine: Member, request: AskIndex) -> dict[str, Any]:
-    """Convert the reply of a machine to the fields of ``query ask --json``.
+    """Convert the reply of a machine to the fields of ``share index ask --json``.
 
     Raises:
         Usage: The user's own machine has no such index.

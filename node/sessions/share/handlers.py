@@ -97,7 +97,7 @@ class ShareHandlers:
             "sessions": sum(row["project"] == project for row in self.rows()),
         }
 
-    async def unshare(self, call: Call) -> replies.Fields:
+    async def remove(self, call: Call) -> replies.Fields:
         """End the shares of a project, with one person or with all."""
         project, person = typed_project(call.text("project")), call.optional_text("person", bytes_max=256)
         self.check_role()

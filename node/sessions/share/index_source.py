@@ -33,7 +33,9 @@ class Source:
     commit: str = ""
 
     def is_called(self, name: str) -> bool:
-        """Return whether it has or had a project name by itself, and not only by ``query index --project``; blocks."""
+        """Return whether it has or had a project name by itself, and not only by ``share index build --project``;
+        blocks.
+        """
         own = (project_from(os.path.basename(self.folder).removesuffix(".git")), WorkTree(self.folder).project() or "")
         return any(name in names_of(one) for one in own)
 

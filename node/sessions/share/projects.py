@@ -1,5 +1,5 @@
 """Keeps each ``allow`` line and share with one repository, asks in ``status`` where that is not known, and handles
-``project assign``.
+``rule assign``.
 """
 
 from __future__ import annotations

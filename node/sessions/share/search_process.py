@@ -1,4 +1,4 @@
-"""Process that answers one question from an index as ``query ask`` does, so that the node loads no index
+"""Process that answers one question from an index as ``share index ask`` does, so that the node loads no index
 and no model.
 """
 

@@ -88,7 +88,7 @@ class StartConditions:
         with_counted: Completes the report of a task whose agent does not state all its use.
         book_run: Counts a run of an agent that is neither task nor session, from its project, model and events.
         cause_of: Returns the hash of the shared count whose limit has paused a running task, or nothing.
-        status: Each returns further fields of ``hold status``.
+        status: Each returns further fields of ``fleet holds``.
     """
 
     def __init__(self) -> None:

@@ -1,4 +1,4 @@
-"""Serves ``attach`` and ``type`` on the machine of a terminal.
+"""Serves ``terminal attach`` and ``terminal type`` on the machine of a terminal.
 
 The window in which somebody typed last decides the size. Claude Code and Codex ask for kitty's keyboard protocol, which
 tmux ignores, so they get Shift-Enter as Alt-Enter. Programs learn a window's colours only while a viewer that may type

@@ -1,4 +1,4 @@
-"""Declaration of ``attach`` and ``type``."""
+"""Declaration of ``terminal attach`` and ``terminal type``."""
 
 from __future__ import annotations
 

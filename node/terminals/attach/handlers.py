@@ -1,4 +1,4 @@
-"""Handlers of ``attach`` and ``type``."""
+"""Handlers of ``terminal attach`` and ``terminal type``."""
 
 from __future__ import annotations
 
@@ -28,7 +28,7 @@ from node.terminals.terminal import Terminal
 
 @dataclass(frozen=True, slots=True)
 class AttachHandlers:
-    """Handlers of ``attach`` and ``type``."""
+    """Handlers of ``terminal attach`` and ``terminal type``."""
 
     node: Node
     server: AttachServer

@@ -1,5 +1,5 @@
-"""Serves the requests of ``attach`` and ``type`` for this machine's terminals, and checks their rights
-while they last.
+"""Serves the requests of ``terminal attach`` and ``terminal type`` for this machine's terminals, and checks their
+rights while they last.
 """
 
 from __future__ import annotations

@@ -1,5 +1,5 @@
-"""Types a text into a pane, for ``type`` and for pastes: in pieces that the program keeps up with, each through the
-guard.
+"""Types a text into a pane, for ``terminal type`` and for pastes: in pieces that the program keeps up with, each
+through the guard.
 """
 
 from __future__ import annotations

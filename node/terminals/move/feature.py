@@ -1,4 +1,4 @@
-"""Declaration of ``move`` and ``new --fork``."""
+"""Declaration of ``session move`` and ``terminal new --fork``."""
 
 from __future__ import annotations
 

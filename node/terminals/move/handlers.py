@@ -1,5 +1,5 @@
-"""Handlers of ``move`` and ``new --fork``, on the machine where they are typed: it finds the session, and gives target
-and source their orders.
+"""Handlers of ``session move`` and ``terminal new --fork``, on the machine where they are typed: it finds the session,
+and gives target and source their orders.
 """
 
 from __future__ import annotations

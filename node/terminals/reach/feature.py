@@ -1,4 +1,4 @@
-"""Declaration of ``open``, ``open --port`` and ``put``."""
+"""Declaration of ``open``, ``open --port`` and ``terminal put``."""
 
 from __future__ import annotations
 

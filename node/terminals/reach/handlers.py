@@ -1,4 +1,4 @@
-"""Handlers of ``open``, ``open --port`` and ``put``."""
+"""Handlers of ``open``, ``open --port`` and ``terminal put``."""
 
 from __future__ import annotations
 
@@ -68,7 +68,7 @@ async def find_place(node: Node, agent: str, session: str) -> SessionPlace:
 
 @dataclass(frozen=True, slots=True)
 class ReachHandlers:
-    """Handlers of ``open``, ``open --port`` and ``put``."""
+    """Handlers of ``open``, ``open --port`` and ``terminal put``."""
 
     node: Node
     server: ReachServer

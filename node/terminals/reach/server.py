@@ -1,4 +1,4 @@
-"""Answers the requests of ``open`` and ``put`` on the machine of a terminal or session."""
+"""Answers the requests of ``open`` and ``terminal put`` on the machine of a terminal or session."""
 
 from __future__ import annotations
 

@@ -1,4 +1,5 @@
-"""Store of the files that ``put`` brings: a folder with a random name for each, so that a file keeps its own name.
+"""Store of the files that ``terminal put`` brings: a folder with a random name for each, so that a file keeps its own
+name.
 
 The store of a sandboxed terminal is in its home, where hostile code may replace anything at any time. So every step is
 relative to an open folder, follows no link, and lists a bounded number of names. All functions block.

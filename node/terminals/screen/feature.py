@@ -1,4 +1,4 @@
-"""Declaration of ``screen``, and of the live picture that the full screen shows."""
+"""Declaration of ``terminal screen``, and of the live picture that the full screen shows."""
 
 from __future__ import annotations
 

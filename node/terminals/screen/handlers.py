@@ -1,4 +1,6 @@
-"""Handlers of ``screen`` and of the live picture: they ask the terminal's machine, and check all that comes back."""
+"""Handlers of ``terminal screen`` and of the live picture: they ask the terminal's machine, and check all that comes
+back.
+"""
 
 from __future__ import annotations
 
@@ -106,7 +108,7 @@ async def _receive(port: Port, machine: str, timeout_s: float) -> object:
 
 @dataclass(frozen=True, slots=True)
 class ScreenHandlers:
-    """Handlers of ``screen`` and of the live picture."""
+    """Handlers of ``terminal screen`` and of the live picture."""
 
     node: Node
     server: PictureServer

@@ -35,7 +35,9 @@ URL_BYTES_MAX = 2_048
 
 
 def push_lines(lines: Iterable[str]) -> list[str]:
-    """Select the lines of the form that ``phone --push`` writes; one with further conditions is the user's own."""
+    """Select the lines of the form that ``dashboard phone --push`` writes; one with further conditions is the user's
+    own.
+    """
     return [
         line
         for line in lines
@@ -91,7 +93,7 @@ def _open(node: Node, nursery: Supervisor) -> _Handlers:
     route = WatchRoute(node.get(FLEET).rows, partial(node.replica.changes, {SESSION, MEMBER_CHANGED}))
     links = LinkHandlers(remote, route, node.handler(replies.SESSION_SHOW))
     node.wrap(replies.SHARE_LIST, links.list_shares)
-    node.wrap(replies.SHARE_REMOVE, links.unshare)
+    node.wrap(replies.SHARE_REMOVE, links.remove)
     web.routes.append(
         Route("GET", "/api/watch", "watch", route.watch, "Server-sent events with the one session of a link, redacted.")
     )

@@ -1,4 +1,4 @@
-"""Handlers of ``phone`` and ``share --watch``, and the composition of the listener that serves both."""
+"""Handlers of ``dashboard phone`` and ``share add --watch``, and the composition of the listener that serves both."""
 
 from __future__ import annotations
 
@@ -240,7 +240,7 @@ class Remote:
 
 @dataclass(frozen=True, slots=True)
 class PhoneHandlers:
-    """Handlers of ``phone``."""
+    """Handlers of ``dashboard phone``."""
 
     remote: Remote
     has_push: Callable[[], bool]
@@ -369,7 +369,7 @@ class PhoneHandlers:
 
 @dataclass(frozen=True, slots=True)
 class LinkHandlers:
-    """Handlers of ``share --watch``; ``share list`` and ``unshare`` get the links beside the projects."""
+    """Handlers of ``share add --watch``; ``share list`` and ``share remove`` get the links beside the projects."""
 
     remote: Remote
     route: WatchRoute
@@ -433,7 +433,7 @@ class LinkHandlers:
             *(row for row in map(self._row, self.remote.tokens.listed("watch")) if call.may_read(row["project"])),
         ]
 
-    async def unshare(self, of_projects: HandlerOf[replies.Fields], call: Call) -> replies.Fields:
+    async def remove(self, of_projects: HandlerOf[replies.Fields], call: Call) -> replies.Fields:
         """End the shares of a project. Without a person, also end the links of that project, or with that name, id or
         session.
         """

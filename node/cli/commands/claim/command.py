@@ -43,7 +43,7 @@ def register(parser: argparse.ArgumentParser) -> None:
     add.add_argument("--session", metavar="ID", help="claim for this session of this machine")
     add.set_defaults(act=_take)
     remove.add_argument("claim", metavar="ID", help="its id in `hivemesh claim list`")
-    remove.set_defaults(act=_free)
+    remove.set_defaults(act=_remove)
     keeper.add_argument("node", metavar="MACHINE", nargs="?", help="make this machine the keeper")
     keeper.set_defaults(act=show_keeper)
 
@@ -123,7 +123,7 @@ def _print_claims(console: Console, claims: list[Mapping[str, Any]]) -> None:
     print_table(console, heads, rows, empty="nothing is claimed; an agent's edit takes a claim by itself")
 
 
-def _free(arguments: argparse.Namespace, console: Console) -> int:
+def _remove(arguments: argparse.Namespace, console: Console) -> int:
     found: Any = console.call("claim.remove", {"claim": arguments.claim})
     return console.show_text(
         found, f"freed {_paths(found)}, which {shown(_holder(found))} on {shown(found['name'])} had claimed", indent=2

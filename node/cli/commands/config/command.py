@@ -34,7 +34,7 @@ _READ_AT_USE = ("tui.", "bell.", "models.", "query.")
 def register(parser: argparse.ArgumentParser) -> None:
     """Declare the arguments of ``config``."""
     inner = parser.add_subparsers(required=True)
-    inner.add_parser("list").set_defaults(act=_show)
+    inner.add_parser("list").set_defaults(act=_list)
     get = inner.add_parser("get")
     get.add_argument("key", metavar="KEY", help="a setting, such as tasks.slots")
     _add_machines(get, "get", _get)
@@ -89,7 +89,7 @@ def _print_machines(console: Console, rows: list[replies.RemoteSetting]) -> None
             console.line(line)
 
 
-def _show(arguments: argparse.Namespace, console: Console) -> int:
+def _list(arguments: argparse.Namespace, console: Console) -> int:
     found, warnings, _ = read_form(console.home, console.environ)
     rows: list[dict[str, Any]] = [row | {"value": without_secrets(row["key"], row["value"])} for row in found]
     console.warn_each(warnings)

@@ -161,7 +161,7 @@ def _top_of(folder: str) -> str | None:
 
 
 def check(arguments: argparse.Namespace, console: Console) -> int:
-    """Run ``job check``."""
+    """Run ``job file check``."""
     found = load_plan(read_file(arguments.file), arguments.file, console)
     return console.show_line(_as_json(found), f"{shown(found.name)}: ok, {counted(len(found.plan.steps), 'step')}")
 
@@ -219,7 +219,7 @@ def _as_json(found: PlanFile) -> dict[str, object]:
 
 
 def init(arguments: argparse.Namespace, console: Console) -> int:
-    """Run ``job init``."""
+    """Run ``job file init``."""
     named = quote(arguments.file)
     try:
         with open(arguments.file, "w" if arguments.force else "x", encoding="utf-8") as file:

@@ -25,7 +25,7 @@ def register(parser: argparse.ArgumentParser) -> None:
 
 
 def _check(console: Console, data: bytes, path: str) -> None:
-    """Print a file's problems as ``job check`` does; the node could return them only as one line."""
+    """Print a file's problems as ``job file check`` does; the node could return them only as one line."""
     from node.cli.commands.job.command import print_problems
     from node.jobs.plan.errors import PlanError
     from node.jobs.plan.grammar import parse_plan_untrusted

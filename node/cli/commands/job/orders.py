@@ -112,7 +112,7 @@ def _plan_of(console: Console, job: replies.Job) -> dict[str, Any]:
 
 
 def with_text(arguments: argparse.Namespace, console: Console) -> int:
-    """Run ``job say`` or ``job more``."""
+    """Run ``job say`` or ``job revise more``."""
     job, _, step = arguments.id.partition("/")
     args = {"job": job, "verb": arguments.verb, "text": read_text(arguments.text, arguments, console)}
     if arguments.verb == "say" and not step:
@@ -153,7 +153,7 @@ def _note_waiting_words(console: Console, job: replies.Job, name: str) -> None:
 
 
 def promote(arguments: argparse.Namespace, console: Console) -> int:
-    """Run ``job promote``."""
+    """Run ``job revise promote``."""
     check_lead(arguments.lead)
     text = read_text(arguments.text, arguments, console) if arguments.text else ""
     return _order(console, {"job": arguments.id, "verb": "promote", "text": text, "lead": arguments.lead})
@@ -208,7 +208,7 @@ def discard(arguments: argparse.Namespace, console: Console) -> int:
 
 
 def change(arguments: argparse.Namespace, console: Console) -> int:
-    """Run ``job change``."""
+    """Run ``job revise replace``."""
     from node.cli.commands.job.file import read_file
     from node.jobs.plan.edits import apply_edits_untrusted
 
@@ -249,7 +249,7 @@ def change(arguments: argparse.Namespace, console: Console) -> int:
 
 
 def edit(arguments: argparse.Namespace, console: Console) -> int:
-    """Run ``job edit``."""
+    """Run ``job revise edit``."""
     edit_document(console, arguments.id, arguments.file, arguments.gate)
     return 0
 

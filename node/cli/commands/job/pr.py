@@ -22,7 +22,7 @@ def run(arguments: argparse.Namespace, console: Console) -> int:
 
 
 def comment(arguments: argparse.Namespace, console: Console) -> int:
-    """Run ``job comment``."""
+    """Run ``job pr comment``."""
     found: Any = console.call("job.pr.comment", {"job": arguments.id}, timeout_s=None)
     if console.as_json:
         console.json(found)

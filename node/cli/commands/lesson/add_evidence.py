@@ -20,10 +20,10 @@ def register(parser: argparse.ArgumentParser) -> None:
     parser.add_argument(
         "--project", metavar="PROJECT", help="for this project (default: that of the message or this folder)"
     )
-    parser.set_defaults(act=_promote)
+    parser.set_defaults(act=_add)
 
 
-def _promote(arguments: argparse.Namespace, console: Console) -> int:
+def _add(arguments: argparse.Namespace, console: Console) -> int:
     if arguments.project == "":
         raise Usage("--project is empty")
     if arguments.message:

@@ -63,20 +63,20 @@ def add_to(inner: argparse._SubParsersAction[argparse.ArgumentParser]) -> None:
         metavar="CLASS",
         help="best_practice (default), technique, workflow_pattern, or personal, which stays here",
     )
-    learn.set_defaults(act=_learn)
+    learn.set_defaults(act=_add)
     accept = _id_arguments(inner.add_parser("accept"), _accept)
     accept.add_argument("--undo", action="store_true", help="withdraw the acceptance")
     _id_arguments(inner.add_parser("reject"), _withdraw).set_defaults(undo=False)
     forget = inner.add_parser("remove")
     forget.add_argument("lessons", nargs="*", metavar="LESSON", help="id of a lesson, or the start of the id")
     forget.add_argument("--reset", action="store_true", help="let new decisions teach all forgotten lessons again")
-    forget.set_defaults(act=_forget)
+    forget.set_defaults(act=_remove)
     inner.add_parser("distill").set_defaults(act=_distill)
 
 
 def declare_counts(parser: argparse.ArgumentParser) -> None:
     """Declare ``lesson status --counts``."""
-    parser.set_defaults(act=_stats)
+    parser.set_defaults(act=_counts)
 
 
 def _list_arguments(parser: argparse.ArgumentParser) -> None:
@@ -87,7 +87,7 @@ def _list_arguments(parser: argparse.ArgumentParser) -> None:
         "--class", dest="class_", metavar="CLASS", help="only best_practice, technique, workflow_pattern or personal"
     )
     parser.add_argument("--from", dest="person", metavar="PERSON", help="only those that this person has seen")
-    parser.set_defaults(act=_lessons)
+    parser.set_defaults(act=_list)
 
 
 def _id_arguments(
@@ -142,7 +142,7 @@ def _print_lessons(console: Console, found: Any, empty: str = "") -> None:
     print_table(console, HEADS, rows, empty=empty)
 
 
-def _lessons(arguments: argparse.Namespace, console: Console) -> int:
+def _list(arguments: argparse.Namespace, console: Console) -> int:
     args = {name: value for name in ("category", "project", "all") if (value := getattr(arguments, name))}
     args |= {"all": True} if arguments.state == "archived" else {}
     wanted = {"scope": arguments.scope, "class": arguments.class_}
@@ -236,7 +236,7 @@ def _status(arguments: argparse.Namespace, console: Console) -> int:
     return console.show(found, lambda *_: print_fields(console, fields))
 
 
-def _stats(arguments: argparse.Namespace, console: Console) -> int:
+def _counts(arguments: argparse.Namespace, console: Console) -> int:
     found: Any = console.call("lesson.status.counts")
     groups = {name: counts for name, counts in found.items() if isinstance(counts, dict)}
     fields = found | {
@@ -245,7 +245,7 @@ def _stats(arguments: argparse.Namespace, console: Console) -> int:
     return console.show(found, lambda *_: print_fields(console, fields))
 
 
-def _learn(arguments: argparse.Namespace, console: Console) -> int:
+def _add(arguments: argparse.Namespace, console: Console) -> int:
     args = {
         name: value
         for name in ("text", "project", "language", "files", "class")
@@ -372,7 +372,7 @@ def _withdraw(arguments: argparse.Namespace, console: Console) -> int:
     return console.show(found, _print_lessons)
 
 
-def _forget(arguments: argparse.Namespace, console: Console) -> int:
+def _remove(arguments: argparse.Namespace, console: Console) -> int:
     named, is_one = arguments.lessons, len(arguments.lessons) == 1
     if bool(named) == arguments.reset:
         raise Usage("give either the ids of lessons or --reset", hint="list them with: hivemesh lesson list")

@@ -17,10 +17,10 @@ def register(parser: argparse.ArgumentParser) -> None:
     parser.add_argument(
         "--files", nargs="+", action="extend", metavar="PATH", help="for work on these files or folders"
     )
-    parser.set_defaults(act=_curriculum)
+    parser.set_defaults(act=_list)
 
 
-def _curriculum(arguments: argparse.Namespace, console: Console) -> int:
+def _list(arguments: argparse.Namespace, console: Console) -> int:
     try:
         cwd = os.getcwd()
     except OSError:

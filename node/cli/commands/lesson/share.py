@@ -40,7 +40,7 @@ def register(parser: argparse.ArgumentParser) -> None:
         one.set_defaults(act=_change, operation=f"lesson.share.{name}")
     preview = inner.add_parser("list")
     preview.add_argument("--with", dest="person", metavar="PERSON", help="only what this person gets")
-    preview.set_defaults(act=_preview)
+    preview.set_defaults(act=_list)
 
 
 def _change(arguments: argparse.Namespace, console: Console) -> int:
@@ -65,7 +65,7 @@ def _print_changed(console: Console, found: Any, arguments: argparse.Namespace) 
         console.warn(f"warning: {'it is' if found['lesson'] else 'some are'} withheld: {REASONS[reason]}")
 
 
-def _preview(arguments: argparse.Namespace, console: Console) -> int:
+def _list(arguments: argparse.Namespace, console: Console) -> int:
     return console.show(console.call("lesson.share.list", {"person": arguments.person}), _print_preview, arguments)
 
 

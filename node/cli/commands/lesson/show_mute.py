@@ -53,7 +53,7 @@ def declare_advise(parser: argparse.ArgumentParser) -> None:
     parser.add_argument("tool", metavar="TOOL", help="a tool of an agent, such as Bash, Edit, Read or WebFetch")
     parser.add_argument("subject", metavar='"SUBJECT"', help="its command, path or URL, in quotes")
     parser.add_argument("--project", metavar="NAME", help="use this project's lessons; default: those of this folder's")
-    parser.set_defaults(act=_advise)
+    parser.set_defaults(act=_test)
 
 
 def declare_trust(parser: argparse.ArgumentParser) -> None:
@@ -149,7 +149,7 @@ def _print_score(console: Console, found: Any) -> None:
     console.text(f"  DECAY = 0.5 ^ (DAYS OLD / {found['half_life_ms'] // 86_400_000})")
 
 
-def _advise(arguments: argparse.Namespace, console: Console) -> int:
+def _test(arguments: argparse.Namespace, console: Console) -> int:
     from node.base.projects.languages import languages_of
     from node.cli.commands.rule.test import compiled_rules
     from node.cli.folder import current_folder

@@ -27,7 +27,7 @@ def add_to(inner: argparse._SubParsersAction[argparse.ArgumentParser]) -> None:
 
 
 def add_export_options(parser: argparse.ArgumentParser) -> None:
-    """Declare the options of ``hive export --claude``."""
+    """Declare the options of ``lesson export --claude``."""
     parser.add_argument(
         "--claude",
         dest="into_agent",

@@ -15,7 +15,7 @@ from node.cli.lists import Listing, fields, filters_of
 from node.cli.table import Column, local_time, machine, print_fields, print_table
 
 DISCOVER_S_MAX = 30
-"""Largest `discover --timeout`; more is a usage error."""
+"""Largest `machine discover --timeout`; more is a usage error."""
 
 PEERS_HEADS = (
     Column("STATE"),
@@ -56,7 +56,7 @@ def register(parser: argparse.ArgumentParser) -> None:
     listing.add_argument(
         "--rights", action="store_true", help="show what each machine may do on this one, and the setting behind it"
     )
-    listing.set_defaults(act=_peers)
+    listing.set_defaults(act=_list)
     discover = inner.add_parser("discover")
     discover.add_argument("--timeout", metavar="3s", default="3s", help="how long to listen, at most 30s")
     discover.set_defaults(act=_discover)
@@ -73,18 +73,18 @@ def declare_key(parser: argparse.ArgumentParser) -> None:
     from node.cli.commands.machine.key_rotate import declare_approve, declare_rotate
 
     inner = parser.add_subparsers(required=True)
-    inner.add_parser("list").set_defaults(act=_mesh_show)
+    inner.add_parser("list").set_defaults(act=_list_keys)
     renew = inner.add_parser("renew")
     renew.add_argument("node", metavar="MACHINE", help="name or fingerprint of a machine")
     renew.set_defaults(act=_renew)
-    inner.add_parser("show").set_defaults(act=_mesh_identity)
+    inner.add_parser("show").set_defaults(act=_show_key)
     declare_promote(inner.add_parser("promote"))
     declare_rotate(inner.add_parser("rotate"))
     declare_approve(inner.add_parser("approve"))
     declare(inner.add_parser("root"))
 
 
-def _peers(arguments: argparse.Namespace, console: Console) -> int:
+def _list(arguments: argparse.Namespace, console: Console) -> int:
     explain = not (arguments.watch or console.as_json or filters_of(arguments))
     below: list[Mapping[str, object]] = []
     on_event = below.append if explain else console.show_event
@@ -193,7 +193,7 @@ def _renew(arguments: argparse.Namespace, console: Console) -> int:
     )
 
 
-def _mesh_show(arguments: argparse.Namespace, console: Console) -> int:
+def _list_keys(arguments: argparse.Namespace, console: Console) -> int:
     return console.show(console.call("mesh.show"), _print_mesh)
 
 
@@ -210,5 +210,5 @@ def _person(row: replies.Peer) -> str:
     return str(row["owner"]) + (" (me)" if row["mine"] else "")
 
 
-def _mesh_identity(arguments: argparse.Namespace, console: Console) -> int:
+def _show_key(arguments: argparse.Namespace, console: Console) -> int:
     return console.show(console.call("machine.key.show"), print_fields)

@@ -243,7 +243,7 @@ class RemoteMachine:
         }
 
     def update(self) -> bool:
-        """Install this version in place of an older one, for ``update --ssh``; returns False if there is
+        """Install this version in place of an older one, for ``machine update --ssh``; returns False if there is
         nothing to do.
         """
         found, _ = self._survey()

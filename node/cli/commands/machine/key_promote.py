@@ -23,7 +23,7 @@ RIGHTS_S = 8.0
 
 
 def declare_promote(parser: argparse.ArgumentParser) -> None:
-    """Declare the arguments of ``mesh promote``."""
+    """Declare the arguments of ``machine key promote``."""
     parser.add_argument("node", metavar="MACHINE", help="name or fingerprint of a machine")
     parser.set_defaults(act=_promote)
 

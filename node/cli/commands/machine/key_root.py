@@ -22,7 +22,7 @@ INPUT_CHARS_MAX = 4096
 
 
 def declare(parser: argparse.ArgumentParser) -> None:
-    """Declare the arguments of ``mesh root``."""
+    """Declare the arguments of ``machine key root``."""
     inner = parser.add_subparsers(required=True)
     inner.add_parser("export").set_defaults(act=_export)
     sign = inner.add_parser("sign")

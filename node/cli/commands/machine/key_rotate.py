@@ -17,13 +17,13 @@ TIMEOUT_S_MAX = 3600
 
 
 def declare_rotate(parser: argparse.ArgumentParser) -> None:
-    """Declare the arguments of ``mesh rotate-key``."""
+    """Declare the arguments of ``machine key rotate``."""
     parser.add_argument("--timeout", metavar="10m", default="10m", help="how long to wait for the approval, at most 1h")
     parser.set_defaults(act=_rotate)
 
 
 def declare_approve(parser: argparse.ArgumentParser) -> None:
-    """Declare the arguments of ``mesh approve``."""
+    """Declare the arguments of ``machine key approve``."""
     parser.add_argument("node", metavar="MACHINE", help="name or fingerprint of the machine with the new key")
     parser.add_argument(
         "--key",

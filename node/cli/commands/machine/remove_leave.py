@@ -38,10 +38,10 @@ def register(parser: argparse.ArgumentParser) -> None:
             "those known for a day; for the others it asks, or needs this option"
         ),
     )
-    parser.set_defaults(act=_expel)
+    parser.set_defaults(act=_remove)
 
 
-def _expel(arguments: argparse.Namespace, console: Console) -> int:
+def _remove(arguments: argparse.Namespace, console: Console) -> int:
     if arguments.keep and len(arguments.nodes) > 1:
         raise Usage("--keep needs a single machine to remove", hint="remove the admin by itself, then the others")
     removals = _plan_removals(console, arguments.nodes, arguments.keep)
@@ -54,7 +54,7 @@ def _expel(arguments: argparse.Namespace, console: Console) -> int:
         reason="needs_yes",
         hint="to confirm, answer y or add --yes",
     )
-    _remove(console, removals, is_list=len(arguments.nodes) > 1)
+    _remove_all(console, removals, is_list=len(arguments.nodes) > 1)
     return 0
 
 
@@ -107,7 +107,7 @@ def _ask_who_stays(console: Console, removals: Sequence[_Removal]) -> None:
         removal.args["keep"] = [issued["node"] for issued in removal.plan["issued"] if issued["kept"]] or ["none"]
 
 
-def _remove(console: Console, removals: Sequence[_Removal], *, is_list: bool = False) -> None:
+def _remove_all(console: Console, removals: Sequence[_Removal], *, is_list: bool = False) -> None:
     # Admins go last: the machines that they let in would go with them, and could no longer be named.
     members = console.call(replies.PEERS, {"members": True}) if is_list else []
     admins = {member["node"] for member in members if "admin" in member["roles"]}
@@ -137,7 +137,7 @@ def offer_removal(console: Console, joined: Any) -> list[str]:
             if console.asks_person() and console.ask(f"{note} Remove it permanently, now?"):
                 removals = _plan_removals(console, [older["node"]])
                 _ask_who_stays(console, removals)
-                _remove(console, removals)
+                _remove_all(console, removals)
                 note = f"Your older {name} is removed; replace the keys and passwords that were on it."
         except MeshError as error:
             console.warn(f"warning: {shown(error.message)}")

@@ -13,7 +13,7 @@ from node.cli.table import print_table
 def register(parser: argparse.ArgumentParser) -> None:
     """Declare ``rule list --accepted``."""
     parser.add_argument("--project", metavar="P", help="only for this project")
-    parser.set_defaults(act=_lines)
+    parser.set_defaults(act=_list)
 
 
 def declare_starter(parser: argparse.ArgumentParser) -> None:
@@ -33,7 +33,7 @@ def declare_remove(parser: argparse.ArgumentParser) -> None:
     parser.set_defaults(act=_remove)
 
 
-def _lines(arguments: argparse.Namespace, console: Console) -> int:
+def _list(arguments: argparse.Namespace, console: Console) -> int:
     return console.show(console.call("rule.list.accepted", {"project": arguments.project}), _print_lines)
 
 

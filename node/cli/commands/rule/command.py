@@ -58,7 +58,7 @@ deny command="git push --force* ..{branch}"  # also a push that does not name it
 # ask path="migrations/**" say="A migration needs a review"
 """
 OWN_FILES = ("~/.config/claudectl/config.toml", "~/.claudectl/policy.toml")
-"""Files that ``rules import`` reads by itself; never one of the current folder, which may be a stranger's clone."""
+"""Files that ``rule import`` reads by itself; never one of the current folder, which may be a stranger's clone."""
 _ORIGINS = {"HEAD": "only in HEAD", "remembered": "no longer in the file; holds until you remove it"}
 
 Row = dict[str, Any]
@@ -380,7 +380,7 @@ def _read_lines(console: Console) -> list[str]:
 
 
 def add_rule(line: str, console: Console) -> Any:
-    """Add a valid line, with the node up or down; returns the answer of ``rules add``."""
+    """Add a valid line, with the node up or down; returns the answer of ``rule add``."""
     return next(add_rules([line], console))
 
 
@@ -412,7 +412,7 @@ def _add_some(lines: list[str], console: Console) -> Any:
 
 
 def remove_own_rule(line: str, console: Console) -> Any:
-    """Remove a line of the setting, with the node up or down; returns the answer of ``rules remove``."""
+    """Remove a line of the setting, with the node up or down; returns the answer of ``rule remove``."""
     if console.has_node():
         return console.call("rule.remove", {"line": line, "folder": None}, on_event=console.show_event)
     refuse_agents_here("rule remove", console.home)

@@ -46,7 +46,7 @@ def register(parser: argparse.ArgumentParser) -> None:
         "--corrected", action="store_true", help="only those where you went against the automatic answer or the advice"
     )
     parser.add_argument("--export", choices=("md", "json"), help="print them as Markdown or JSON")
-    parser.set_defaults(act=_decisions)
+    parser.set_defaults(act=_log)
 
 
 def declare_filter(parser: argparse.ArgumentParser) -> None:
@@ -81,7 +81,7 @@ def chosen(
     return decisions_in(console.home.journal_db, wanted, newest_first=newest_first, brief=brief)
 
 
-def _decisions(arguments: argparse.Namespace, console: Console) -> int:
+def _log(arguments: argparse.Namespace, console: Console) -> int:
     if console.as_json and arguments.export == "md":
         raise Usage("--json and --export md exclude each other")
     console.as_json |= arguments.export == "json"

@@ -108,7 +108,7 @@ def _print_groups(console: Console, found: Any, field: str, groups: list[Any]) -
 
 
 def scorecard(found: Any, *, boxed: bool = True) -> list[str]:
-    """Draw the result of ``stats impact``."""
+    """Draw the result of ``rule stats impact``."""
     coverage, stopped, answer_ms = found["coverage"], found["stopped"], found["median_answer_ms"]
 
     def figure(name: str, value: object) -> str:

@@ -11,7 +11,7 @@ from node.cli.console import Console, counted, shown
 def register(parser: argparse.ArgumentParser) -> None:
     """Declare ``rule suggest``."""
     parser.add_argument("--all", action="store_true", help="also those that were shown before")
-    parser.set_defaults(act=_insights)
+    parser.set_defaults(act=_suggest)
 
 
 def mention_new(console: Console) -> None:
@@ -21,7 +21,7 @@ def mention_new(console: Console) -> None:
         console.note(f"{counted(count, 'new insight')}: hivemesh rule suggest")
 
 
-def _insights(arguments: argparse.Namespace, console: Console) -> int:
+def _suggest(arguments: argparse.Namespace, console: Console) -> int:
     found: Any = console.call("rule.suggest", timeout_s=None)
     rows = [row for row in found if row["new"] or arguments.all]
     for row in rows:

@@ -24,10 +24,10 @@ def register(parser: argparse.ArgumentParser) -> None:
     parser.add_argument(
         "file", metavar="FILE", nargs="?", help="new file to write, or - for stdout; default: one in this folder"
     )
-    parser.set_defaults(act=_bundle)
+    parser.set_defaults(act=_debug)
 
 
-def _bundle(arguments: argparse.Namespace, console: Console) -> int:
+def _debug(arguments: argparse.Namespace, console: Console) -> int:
     from node.machines.debug.collect import collect
 
     gc.disable()  # Reading the source makes a million objects without cycles; searching them takes a third of the time.

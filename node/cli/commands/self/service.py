@@ -396,7 +396,7 @@ def _missing(definition: Definition, environ: Mapping[str, str]) -> list[str]:
 
 
 def judge(facts: Mapping[str, Any]) -> Check:
-    """Judge a service for ``doctor``, by the facts of ``service status``."""
+    """Judge a service for ``doctor``, by the facts of ``self service status``."""
     if not facts["installed"]:
         return Check("service", "ok", "the node does not start at login; `hivemesh self service install` changes that")
     if facts["missing"]:

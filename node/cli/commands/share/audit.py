@@ -21,7 +21,7 @@ UNANSWERED_HEADS = (Column("LAST ASKED"), Column("PROJECT"), Column("GRANT", 0, 
 
 
 def add_to(inner: argparse._SubParsersAction[argparse.ArgumentParser]) -> None:
-    """Declare ``access audit`` and its arguments."""
+    """Declare ``share audit`` and its arguments."""
     audit = inner.add_parser("audit")
     audit.add_argument("grant", metavar="GRANT", nargs="?", help="only this token: its label, or the start of its id")
     audit.add_argument("--limit", metavar="N", type=int, default=50, help="number of the newest rows; default: 50")

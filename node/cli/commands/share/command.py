@@ -70,7 +70,7 @@ def declare_remove(parser: argparse.ArgumentParser) -> None:
     parser.add_argument(
         "--with", dest="person", metavar="PERSON", help="only for this person; default: all but outsiders"
     )
-    parser.set_defaults(act=_unshare)
+    parser.set_defaults(act=_remove)
 
 
 def _watch(arguments: argparse.Namespace, console: Console) -> int:
@@ -154,7 +154,7 @@ def _print_shared(console: Console, found: Any) -> None:
     console.note(shown(f"to end it: hivemesh share remove {project} --with {shlex.quote(found['person'])}"))
 
 
-def _unshare(arguments: argparse.Namespace, console: Console) -> int:
+def _remove(arguments: argparse.Namespace, console: Console) -> int:
     try:
         found: Any = console.call("share.remove", {"project": arguments.subject, "person": arguments.person})
     except MeshError as error:

@@ -56,7 +56,7 @@ _REASONS = {
 
 
 def add_to(inner: argparse._SubParsersAction[argparse.ArgumentParser]) -> None:
-    """Declare ``access explain`` and its arguments."""
+    """Declare ``share explain`` and its arguments."""
     explain = inner.add_parser("explain")
     explain.add_argument(
         "grant",

@@ -68,7 +68,7 @@ def declare_add(parser: argparse.ArgumentParser) -> None:
         "--via", metavar="MACHINE", help="publish the index to this machine of yours, and serve it there"
     )
     parser.add_argument("--self-signed", action="store_true", help="start a server without a certificate authority")
-    parser.set_defaults(act=_grant)
+    parser.set_defaults(act=_add)
 
 
 def declare_list(parser: argparse.ArgumentParser) -> None:
@@ -81,7 +81,7 @@ def declare_remove(parser: argparse.ArgumentParser) -> None:
     """Declare ``share remove --outsider``."""
     parser.add_argument("grant", metavar="GRANT", help=f"{_GRANT}; or a project, for all its links")
     parser.add_argument("--via", metavar="MACHINE", help="end a project's links, and delete its index from this host")
-    parser.set_defaults(act=_revoke)
+    parser.set_defaults(act=_remove)
 
 
 def register(parser: argparse.ArgumentParser) -> None:
@@ -98,7 +98,7 @@ def register(parser: argparse.ArgumentParser) -> None:
     inner.add_parser("reset-clock").set_defaults(act=_reset_clock)
 
 
-def _grant(arguments: argparse.Namespace, console: Console) -> int:
+def _add(arguments: argparse.Namespace, console: Console) -> int:
     from query.access.messages import LABEL_BYTES_MAX, PER_DAY_MAX, RATE_PER_MIN_MAX
     from query.access.token import expiry_from, scope_from
 
@@ -409,7 +409,7 @@ def _reset_clock(arguments: argparse.Namespace, console: Console) -> int:
     )
 
 
-def _revoke(arguments: argparse.Namespace, console: Console) -> int:
+def _remove(arguments: argparse.Namespace, console: Console) -> int:
     if arguments.via is not None:
         return remove_outsider.remove_via(console, arguments.grant, arguments.via)
     remove_outsider.revoke(console, grant_name(console, arguments.grant))

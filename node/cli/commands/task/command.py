@@ -40,7 +40,7 @@ def register(parser: argparse.ArgumentParser) -> None:
         "--terminals", action="store_true", help="include the terminals that this machine has or opened"
     )
     listing.add_argument("--unclaimed", action="store_true", help="instead, the work of machines that are gone")
-    listing.set_defaults(act=_tasks)
+    listing.set_defaults(act=_list)
     add_task_id(show, "id of the task, or the start of the id")
     show.set_defaults(act=_task)
     for one, act in ((cancel, _cancel), (retry, _retry)):
@@ -49,7 +49,7 @@ def register(parser: argparse.ArgumentParser) -> None:
     retry.add_argument("-d", "--detach", action="store_true", help="print the id and return; this is the default")
 
 
-def _tasks(arguments: argparse.Namespace, console: Console) -> int:
+def _list(arguments: argparse.Namespace, console: Console) -> int:
     if arguments.unclaimed:
         if arguments.watch or filters_of(arguments):
             raise Usage("--unclaimed takes no filter, and no --watch")

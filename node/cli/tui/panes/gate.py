@@ -24,7 +24,7 @@ from node.learning.review.decisions import decisions_in, needs_review
 
 DECISIONS_MAX = 200
 SEARCHED_MAX = 5_000
-"""Decisions that are listed, and the newest ones among which they are chosen; ``gate decisions`` and ``gate review``
+"""Decisions that are listed, and the newest ones among which they are chosen; ``rule log`` and ``rule review``
 have all.
 """
 READ_S = 2.0

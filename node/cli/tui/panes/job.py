@@ -219,7 +219,7 @@ class JobPane(ListPane):
             )
 
     def _edit(self) -> None:
-        """Leave the screen to the user's editor, as ``job edit`` does."""
+        """Leave the screen to the user's editor, as ``job revise edit`` does."""
         from node.cli.commands.job.orders import edit_document
 
         failure, console = "", Console(None, os.environ, quiet=True)

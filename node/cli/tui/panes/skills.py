@@ -14,7 +14,7 @@ from node.cli.tui.panes.pane import ListPane, field_lines
 
 
 class SkillsPane(ListPane):
-    """The result of ``skills list``."""
+    """The result of ``lesson skills list``."""
 
     READ_S = 10.0
     """Time between two readings; each asks all own machines."""

@@ -206,7 +206,7 @@ class Source:
                     nursery.start_soon(self.confirm, one)
 
     def add_uses(self, rows: list[dict[str, Any]]) -> None:
-        """Add the host, and the use that it last reported, to this machine's rows of ``access list``."""
+        """Add the host, and the use that it last reported, to this machine's rows of ``share list --outsider``."""
         for project, one in self._publications().items():
             uses = {base32(use.grant): use for use in self._progress[project].uses}
             for row in (row for row in rows if row["project"] == project):

@@ -71,7 +71,7 @@ class OldLesson(NamedTuple):
 
 
 def lessons_untrusted(data: bytes, project: str = "") -> list[OldLesson]:
-    """Read ``preferences.json``, ``knowledge.jsonl`` or the list of ``hive export``; ``project`` is that of the
+    """Read ``preferences.json``, ``knowledge.jsonl`` or the list of ``lesson export``; ``project`` is that of the
     preferences.
 
     Raises:

@@ -73,7 +73,7 @@ def _read(
 def record_session(
     home: Home, session: str, path: str, period: Mapping[str, int], *, tool_output: bool = False
 ) -> dict[str, Any]:
-    """Write the highlights of a session to a file, and return the output of ``record --json``."""
+    """Write the highlights of a session to a file, and return the output of ``session record --json``."""
     encode_animation = animation_encoder(path)
     facts, highlights = _read(home, session, period, highlights=True, tool_output=tool_output)
     animation = animation_of(highlights, document.title_of(facts))

@@ -10,7 +10,7 @@ from node.cli.console import Console, shown
 
 
 def add_to(inner: argparse._SubParsersAction[argparse.ArgumentParser]) -> None:
-    """Declare ``query ask`` and its arguments."""
+    """Declare ``share index ask`` and its arguments."""
     ask = inner.add_parser("ask")
     ask.add_argument("project", metavar="PROJECT", help="name of an indexed project")
     ask.add_argument("question", metavar='"Q"', help="the question, in quotes")

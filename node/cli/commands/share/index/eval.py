@@ -18,7 +18,7 @@ MISSES_SHOWN = 20
 
 
 def add_to(inner: argparse._SubParsersAction[argparse.ArgumentParser]) -> None:
-    """Declare ``query eval`` and its arguments."""
+    """Declare ``share index eval`` and its arguments."""
     parser = inner.add_parser("eval")
     parser.add_argument(
         "file", metavar="FILE", help='JSON: [{"question": TEXT, "gold": [REGEX]}], where REGEX matches "path > heading"'

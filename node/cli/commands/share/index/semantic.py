@@ -20,7 +20,7 @@ _WAITING = "waiting for another process that indexes a project"
 
 
 def add_to(inner: argparse._SubParsersAction[argparse.ArgumentParser]) -> None:
-    """Declare ``query semantic`` and its arguments."""
+    """Declare ``share index semantic`` and its arguments."""
     parser = inner.add_parser("semantic")
     actions = parser.add_subparsers(required=True)
     install = actions.add_parser("install")

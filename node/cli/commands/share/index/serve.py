@@ -19,7 +19,7 @@ LISTEN = "127.0.0.1:8787"
 
 
 def add_to(inner: argparse._SubParsersAction[argparse.ArgumentParser]) -> None:
-    """Declare ``query serve`` and its arguments."""
+    """Declare ``share index serve`` and its arguments."""
     serve = inner.add_parser("serve")
     serve.add_argument(
         "--listen", metavar="HOST:PORT", default=LISTEN, help=f"address of the server; default: {LISTEN}"

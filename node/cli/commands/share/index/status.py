@@ -18,7 +18,7 @@ FILES_SHOWN = 5
 
 
 def add_to(inner: argparse._SubParsersAction[argparse.ArgumentParser]) -> None:
-    """Declare ``query status`` and its arguments."""
+    """Declare ``share index status`` and its arguments."""
     status = inner.add_parser("status")
     status.add_argument(
         "project", metavar="PROJECT", nargs="?", help="name the files that were left out of this project"

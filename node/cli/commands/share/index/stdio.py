@@ -16,7 +16,7 @@ from node.cli.console import Console
 
 
 def add_to(inner: argparse._SubParsersAction[argparse.ArgumentParser]) -> None:
-    """Declare ``query stdio`` and its arguments."""
+    """Declare ``share index stdio`` and its arguments."""
     stdio = inner.add_parser("stdio")
     stdio.add_argument(
         "project",

@@ -23,7 +23,7 @@ FAILURES_SHOWN = 20
 
 
 def add_to(inner: argparse._SubParsersAction[argparse.ArgumentParser]) -> None:
-    """Declare ``query verify`` and its arguments."""
+    """Declare ``share index verify`` and its arguments."""
     verify = inner.add_parser("verify")
     about = (
         "an answer or citation as JSON, a file with it, - for stdin, or an indexed project; default: "

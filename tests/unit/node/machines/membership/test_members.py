@@ -64,7 +64,7 @@ def handlers_of(node: Any) -> MemberHandlers:
 async def test_only_an_admin_removes_and_renews_and_not_an_admins_certificate(fleet: Fleet) -> None:
     me, _, _ = fleet.machine("me"), fleet.machine("mini"), fleet.machine("admin", roles=ADMIN)
     member = handlers_of(fleet.open(me))
-    for operation in (member.expel_plan, member.renew):
+    for operation in (member.remove_plan, member.renew):
         with pytest.raises(Refused, match="only an admin machine can"):
             await operation(call(node="mini"))
     with refused("root"):
@@ -74,7 +74,7 @@ async def test_only_an_admin_removes_and_renews_and_not_an_admins_certificate(fl
 async def test_a_removal_saves_the_lessons_first_and_replaces_the_group_keys(fleet: Fleet) -> None:
     fleet.machine("mini")
     handlers = handlers_of(node := fleet.open())
-    await handlers.expel(call(node="mini"))
+    await handlers.remove(call(node="mini"))
     assert (handlers.lessons.saved, names_in(node)) == ({"mini"}, set())
     assert node.keyring.ring()[0].key != bytes(32)
     assert len(node.keyring.fleet) == 2
@@ -102,7 +102,7 @@ async def test_a_machine_with_two_certificates_is_named_when_both_of_their_admin
     fleet.records.append(fleet.sign(second, CERTIFICATE, mini.node, again))
     handlers = handlers_of(fleet.open())
     for going, named in (([], []), ([base32(first.node)], ["mini"])):
-        plan: Any = await handlers.expel_plan(call(node="second", going=going))
+        plan: Any = await handlers.remove_plan(call(node="second", going=going))
         assert [issued["name"] for issued in plan["issued"]] == named
 
 
@@ -221,7 +221,7 @@ async def test_an_admin_that_was_removed_is_told_that_it_removed_nobody(fleet: F
     fleet.expel(fleet.root, stolen.node)
     handlers = handlers_of(node := fleet.open(stolen))
     with refused("expelled"):
-        await handlers.expel(call(node="mini"))
+        await handlers.remove(call(node="mini"))
     assert "mini" in names_in(node)
 
 

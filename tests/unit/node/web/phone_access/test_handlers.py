@@ -148,7 +148,7 @@ async def test_a_link_is_to_an_own_session_for_a_short_time_and_can_be_ended(
     monkeypatch.setattr(handlers, "LINKS_MAX", 1)
     with pytest.raises(Refused, match="links already"):
         await links.share(Call("share.add.watch", {"life_s": 60}))
-    await links.unshare(no_projects, Call("share.remove", {"project": "shop"}))
+    await links.remove(no_projects, Call("share.remove", {"project": "shop"}))
     assert remote.tokens.listed() == []
     state["shared_by"] = "ben"
     with pytest.raises(Refused, match="only they can share it"):
