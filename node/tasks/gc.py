@@ -26,7 +26,7 @@ from node.tasks.apply.applied_files import APPLIED_FILES, read_applied
 from node.tasks.apply.apply import Results
 from node.tasks.apply.work_tree import remove_half_written
 from node.tasks.launcher.executor_handle import OWN_FOLDERS, has_executor
-from node.tasks.state.artifact_folder import ARTIFACTS
+from node.tasks.state.artifact_folder import ARTIFACTS, list_archived, unpack_artifacts
 from node.tasks.state.context import TaskContext
 from node.tasks.state.lease import UNFETCHED_D_MAX
 from node.tasks.state.ref_store import open_store, tidy_stores
@@ -153,7 +153,10 @@ def _save_artifacts(context: TaskContext, task: Task) -> None:
     """Move the artifacts that were never applied to the store; call it in a thread."""
     folder = context.folder_of(task.key).resolve()
     files = folder / "artifacts.part" / "files"
-    if unapplied := list_files(folder / "artifacts", lambda path, name: False, read_applied(folder)):
+    applied = read_applied(folder)
+    if any(os.fsdecode(path) not in applied for path, _ in list_archived(folder)):
+        unpack_artifacts(folder)
+    if unapplied := list_files(folder / "artifacts", lambda path, name: False, applied):
         move_files(folder / "artifacts", files, unapplied)
     if found := list_files(files, lambda path, name: False):
         what = f"the artifacts of task {task.text_id[:12]}"

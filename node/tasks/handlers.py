@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import os
 from collections.abc import Callable, Iterable, Iterator
+from contextlib import suppress
 from dataclasses import dataclass, field, replace
 
 import trio
@@ -42,6 +43,7 @@ from node.tasks.requester.resume import FollowUp
 from node.tasks.result_handlers import EditGate, apply_artifacts, apply_change, folder_of_call, show_change
 from node.tasks.service import Tasks, may_read_task
 from node.tasks.state.agent_spec import AgentRequest, agent_taking, checked_agent_request, last_agent
+from node.tasks.state.artifact_folder import unpack_artifacts
 from node.tasks.state.part_rows import fold_parts, run_of
 from node.tasks.state.task import REQUESTED, Key, Task
 
@@ -180,7 +182,12 @@ class TaskHandlers:
             elif call.flag("live"):
                 await self.progress.report_approval(call, begun.task.key, REPLY_S)
             return self.tasks.json(begun.task)
-        return await self.progress.follow(call, begun.task.key, 0)
+        if call.flag("apply"):
+            self.tasks.context.to_apply.add(begun.task.key.task)
+        try:
+            return await self.progress.follow(call, begun.task.key, 0)
+        finally:
+            self.tasks.context.to_apply.discard(begun.task.key.task)
 
     async def find_worker(
         self,
@@ -309,6 +316,9 @@ class TaskHandlers:
         """
         task = self._task(call)
         await self.progress.mark_seen(call, task)
+        if task.result and task.result.artifacts:
+            with suppress(OSError):  # Then the reply names no folder.
+                await trio.to_thread.run_sync(unpack_artifacts, self.tasks.context.folder_of(task.key))
         shown, form = self.tasks.json(task), call.optional_text("ignored")
         if call.flag("outcome") and call.agent is None:
             shown["outcome"] = await self.tasks.waiting.outcome(task)

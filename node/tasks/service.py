@@ -68,7 +68,7 @@ from node.tasks.gc import delete_early, remove_orphans, run_sweeps, tidy_work_tr
 from node.tasks.launcher.bwrap import Sandbox
 from node.tasks.launcher.probe import SandboxProbe, probe_sandbox
 from node.tasks.requester.agent_limits import caller_id
-from node.tasks.requester.import_result import list_files
+from node.tasks.requester.import_result import list_artifacts
 from node.tasks.requester.mover import TaskMover
 from node.tasks.requester.placement import Placement
 from node.tasks.requester.resume import FollowUp, continue_conversation, newest_task
@@ -78,6 +78,7 @@ from node.tasks.requester.submit import TaskSubmitter, make_folder
 from node.tasks.requester.tracker import TaskTracker
 from node.tasks.space.keeper import SpaceKeeper
 from node.tasks.space.notices import why_task_is_gone
+from node.tasks.state.artifact_folder import ARTIFACTS, has_archive
 from node.tasks.state.clusters import ClusterTable
 from node.tasks.state.context import RefStores, TaskContext
 from node.tasks.state.events import CancelAsked
@@ -236,8 +237,8 @@ class Tasks:
         waits = task.state == "accepted"
         if waits and ours and self.tracker.unreachable_s(task.key) >= QUEUE_KNOWN_S:
             waits = False
-        artifacts = self.context.folder_of(task.key) / "artifacts"
-        found = list_files(artifacts) if task.result and task.result.artifacts else []
+        folder = self.context.folder_of(task.key)
+        found = list_artifacts(folder) if task.result and task.result.artifacts else []
         expires_ms = (task.ended_ms or 0) + self.context.settings.keep_d * DAY_MS
         if task.left:
             copies = tuple(with_live_task(self.context, copy) for copy in task.left.set_aside)
@@ -246,7 +247,7 @@ class Tasks:
         return task_json(self.with_wait(task), self.machine_name) | {
             "result": result_json(task.result, found),
             "ahead": (self.tracker if ours else self.queue).ahead(task.key) if waits else None,
-            "artifacts_in": str(artifacts) if found else None,
+            "artifacts_in": str(folder / ARTIFACTS) if found and not has_archive(folder) else None,
             "artifacts_until": rfc3339(expires_ms) if found else None,
             "hint": None,
             "cancel_confirmed": self.tracker.has_confirmed_cancel(task) if ours else task.cancel_asked,

@@ -12,6 +12,7 @@ from typing import Any, NamedTuple
 
 from mesh.base.disk import sync_to_disk
 from node.base.storage.checksummed import digest, write_object
+from node.base.system.batch_sync import sync_together
 from node.base.system.disk import Descriptor
 from node.base.system.fast_json import dumps
 from node.base.system.open_at import open_file
@@ -216,7 +217,10 @@ def save_only_copies(
             manifest["identity"] = task.identity if task else ""
             file.write(dumps(manifest | {"marks": {path: mark_of(status) for path, status in found.files.items()}}))
         write_object(f"{folder}/about.json", about, durable=False)
-        _sync(folder, Deadline(limits.seconds / 6) if limits else deadline)
+        if limits:
+            _sync(folder, Deadline(limits.seconds / 6))
+        else:
+            _sync_whole(folder, size)
         os.rename(folder, final := f"{store}/{at_ms}-{size}-{id_}{kind}")
         _sync_one(store, sync_to_disk)
     except (OSError, GitError, NotSaved) as error:
@@ -330,6 +334,15 @@ def _copy_file(at: int, name: str, copy: str, mode: int, deadline: Deadline) -> 
         while piece := source.read(_PIECE_BYTES):
             target.write(piece)
             deadline.left_s()
+
+
+def _sync_whole(folder: str, size_bytes: int) -> None:
+    paths = []
+    for parent, _, names in os.walk(os.fsencode(folder)):
+        inner = parent[len(os.fsencode(folder)) + 1 :]
+        paths += [inner, *(os.path.join(inner, name) for name in names)]
+    with Descriptor(os.open(folder, os.O_RDONLY | os.O_DIRECTORY)) as top:
+        sync_together(top, paths, size_bytes)
 
 
 def _sync(folder: str, deadline: Deadline) -> None:

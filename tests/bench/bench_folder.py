@@ -45,6 +45,7 @@ PAUSE_S, LARGE_PAUSE_S = 0.3, 1.5
 """Time in which the worker puts its workspace back."""
 QUICK_RUNS, LARGE_BYTES, NEW_BYTES = 20, 50_000_000, 24_000_000
 ARTIFACT_BYTES = 200_000_000
+SMALL_ROUNDS = 3
 
 
 class Spent(NamedTuple):
@@ -174,6 +175,34 @@ def measure_artifact(terminal: int, machines: Machines) -> None:
         print(f"  {spent[0]:.2f}, {spent[1]:.2f}; ratio {spent[0] / spent[1]:.2f}", flush=True)
 
 
+def measure_small_artifacts(terminal: int, machines: Machines, counts: tuple[int, ...] = (1, 2_000, 20_000)) -> None:
+    print("files of 1 kB that the command writes come back; processor seconds of `run --artifact --apply`, and rsync")
+    *client, host, _ = machines.shared_ssh
+    for count in counts:
+        tree, there = project(machines.folder / f"small-{count}", 0), machines.folder / f"there-small-{count}"
+        make = f"mkdir -p data && head -c {count * 1000} /dev/urandom | split -a 4 -b 1000 - data/"
+        steps = [
+            by_hand(machines.shared_ssh, there, None),
+            [*client, host, f"cd {there} && {make}"],
+            ["rsync", "-a", "-e", shlex.join(client), f"{host}:{there}/data", "."],
+        ]
+        commands = [
+            [*machines.run, "--artifact", "data", "--apply", "--", "sh", "-c", make],
+            ["sh", "-c", " && ".join(map(shlex.join, steps))],
+            ["sh", "-c", make],
+        ]
+        rounds = []
+        for _ in range(FIRST_ROUNDS + SMALL_ROUNDS):
+            spent = []
+            for command in commands:
+                spent.append(typed(terminal, tree, command, LARGE_PAUSE_S).processor_s)
+                assert len(os.listdir(tree / "data")) == count
+                shutil.rmtree(tree / "data")
+            rounds.append(spent)
+        run_s, rsync_s, making_s = map(statistics.median, zip(*rounds[FIRST_ROUNDS:], strict=True))
+        print(f"  {count:,}: {run_s:.2f}, {rsync_s:.2f}; ratio {run_s / rsync_s:.2f}; of each, making {making_s:.2f}")
+
+
 def size_bytes(folder: Path) -> int:
     # A file that vanishes meanwhile makes du fail, but not its sum.
     return 1024 * int(subprocess.run(["du", "-sk", folder], capture_output=True, check=False).stdout.split()[0])
@@ -254,8 +283,8 @@ def program(checkout: Path) -> list[str]:
 
 def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__.partition("\n")[0])
-    parser.add_argument("parts", nargs="*", metavar="PART", help="files, large, artifact, disk, line")
-    parts = parser.parse_args().parts or ["files", "large", "artifact", "disk", "line"]
+    parser.add_argument("parts", nargs="*", metavar="PART", help="files, large, artifact, small, disk, line")
+    parts = parser.parse_args().parts or ["files", "large", "artifact", "small", "disk", "line"]
     with open_shell(os.environ) as terminal, open_machines(program(ROOT)) as ours:
         if {"files", "large"}.intersection(parts):
             with tempfile.TemporaryDirectory() as unpacked, zipfile.ZipFile(built(V0_9_0)) as wheel:
@@ -267,6 +296,8 @@ def main() -> None:
                         measure_large(terminal, ours, released)
         if "artifact" in parts:
             measure_artifact(terminal, ours)
+        if "small" in parts:
+            measure_small_artifacts(terminal, ours)
         if "disk" in parts:
             measure_disk(terminal, ours)
     if "line" in parts:

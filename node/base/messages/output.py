@@ -164,6 +164,13 @@ class FileChunk:
 
 
 @dataclass(frozen=True, slots=True)
+class ArchiveChunk:
+    """The next bytes of the archive with all small files (:mod:`node.tasks.state.artifact_archive`)."""
+
+    data: Annotated[bytes, Size(1, CHUNK_BYTES_MAX)]
+
+
+@dataclass(frozen=True, slots=True)
 class HavePieces:
     """Reply to the start of a large file: ids of pieces that need not be sent. An empty one ends the list."""
 
@@ -209,5 +216,6 @@ OUTPUT_MESSAGES = Registry(
         427: HavePieces,
         428: KnownPiece,
         429: FileMissing,
+        430: ArchiveChunk,
     }
 )

@@ -51,6 +51,7 @@ class TaskArgs(_Keywords, total=False):
     ref: str | None
     history: str
     artifacts: list[str]
+    apply: bool
     warm: bool
     fresh: bool
     keep_dirty: bool

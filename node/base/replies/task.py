@@ -305,7 +305,7 @@ class Task(_With, total=False):
         Differences | None, "Ignored files that differed. Only a command that waited for the task fills this in."
     ]
     result: Annotated[Result | None, "The task's changes."]
-    artifacts_in: Annotated[str | None, "The folder that holds the returned artifacts."]
+    artifacts_in: Annotated[str | None, "The folder with the artifacts. After `run --apply`, `task show` makes it."]
     artifacts_until: Annotated[str | None, "Until when that folder stays."]
     applied_in: Annotated[str | None, "The work tree to which the result was applied."]
     missing_output_bytes: NotRequired[

@@ -4,8 +4,9 @@ from __future__ import annotations
 
 import os
 import stat
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
 from contextlib import ExitStack, contextmanager, suppress
+from itertools import groupby
 from pathlib import Path
 
 from node.base.system.disk import Descriptor
@@ -62,6 +63,12 @@ def inner_place(at: int, path: bytes, *, make: bool = False, mode: int | None = 
             if is_new and mode is not None:
                 os.fchmod(at, mode)
         yield at, name
+
+
+def by_folder(paths: Iterable[bytes]) -> Iterator[list[bytes]]:
+    """Group the paths that follow each other in one folder, which then is opened only once."""
+    for _, group in groupby(paths, lambda path: path.rpartition(b"/")[0]):
+        yield list(group)
 
 
 def read_inner(at: int, path: bytes, bytes_max: int) -> bytes | None:

@@ -37,7 +37,7 @@ from node.base.system.files import inner_place, opened_folder
 from node.base.system.open_at import create_file, open_file
 from node.tasks.feature import TASKS
 from node.tasks.space.survey import find_task
-from node.tasks.state.artifact_folder import ARTIFACTS
+from node.tasks.state.artifact_folder import ARTIFACTS, unpack_artifacts
 from node.tasks.state.result import HEAD_BYTES_MAX, read_result_head_untrusted
 from node.tasks.state.task import WORKED, Task
 from node.tasks.worker.left_work import stored_result
@@ -127,6 +127,7 @@ class UnclaimedWork:
             await run_sync(partial(target.mkdir, mode=0o700, parents=True))
             has_changes = False
             if (artifacts := self._context.folder_of(task.key) / ARTIFACTS).is_dir():
+                await run_sync(unpack_artifacts, artifacts.parent)
                 # First, since the result may have links.
                 await run_sync(partial(shutil.copytree, artifacts, target, symlinks=True, dirs_exist_ok=True))
             if task.terminal is not None and task.spec.tree:

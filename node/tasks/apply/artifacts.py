@@ -10,10 +10,9 @@ import filecmp
 import os
 import stat
 import sys
-from collections.abc import Collection, Mapping, Sequence
+from collections.abc import Callable, Collection, Mapping, Sequence
 from dataclasses import dataclass
 from pathlib import Path
-from unicodedata import normalize
 
 from trio.to_thread import run_sync
 
@@ -21,10 +20,11 @@ from mesh.base.errors import Refused, Unreachable, Usage
 from node.base.system.disk import read_start
 from node.tasks.apply.applied_files import find_unchanged, record_applied
 from node.tasks.apply.plan import name_some, runs_later
-from node.tasks.apply.work_tree import FileChanged, FileStamp, WorkTree, open_for_writing
-from node.tasks.requester.receive_files import Received, receive_files
+from node.tasks.apply.work_tree import FileChanged, FileStamp, NewFile, WorkTree, open_for_writing
+from node.tasks.requester.receive_files import Received, has_same_names, receive_files
 from node.tasks.requester.validate import checked_patterns
-from node.tasks.state.artifact_folder import ARTIFACTS, read_missing
+from node.tasks.state.artifact_archive import ArchivedFile
+from node.tasks.state.artifact_folder import ARTIFACTS, list_archived, read_missing
 from node.tasks.state.artifact_patterns import from_top, matcher
 from node.tasks.state.builds import find_built_files, is_configured_build
 from node.tasks.state.context import TaskContext
@@ -42,6 +42,7 @@ from node.undo.store import Copy, list_copies
 
 _ELF, _MACH_O = b"\x7fELF", b"\xcf\xfa\xed\xfe"
 _ELF_MACHINE = slice(18, 20)
+_BUILD_FILES = (b"/CMakeCache.txt", b"/build.ninja")
 
 
 @dataclass(frozen=True, slots=True)
@@ -126,8 +127,7 @@ async def _gather_result(context: TaskContext, task: Task, patterns: Sequence[st
         received = await receive_files(context, task, patterns, scratch, of_result=True)
         received = Received(received.files, missing=received.missing)
     else:
-        returned = await run_sync(lambda: list(filter(matches, list_files(folder, lambda path, name: False))))
-        files = {os.fsencode(path): folder / path for path in returned}
+        files = await run_sync(_list_stored, own, folder, matches)
         received = Received(files, missing=await run_sync(read_missing, own))
     # An unreadable folder or a shortened path may not match, and counts if all patterns of the run are given.
     if not set(from_top(task.spec.artifacts, task.spec.folder)) <= set(patterns):
@@ -135,6 +135,13 @@ async def _gather_result(context: TaskContext, task: Task, patterns: Sequence[st
     if task.left and not received.files:
         received.deleted = task.left.deleted
     return received
+
+
+def _list_stored(own: Path, folder: Path, matches: Callable[[str], bool]) -> dict[bytes, Path | ArchivedFile]:
+    """List the matches in a folder of artifacts, and in the archive of a task's ``own`` directory."""
+    archived = {path: file for path, file in list_archived(own) if matches(os.fsdecode(path))}
+    single = filter(matches, list_files(folder, lambda path, name: False))
+    return {**{os.fsencode(path): folder / path for path in single}, **archived}
 
 
 def _combine(result: Received, workspace: Received) -> Received:
@@ -162,37 +169,37 @@ def _why_nothing(task: Task, *, may_fetch: bool) -> str:
 
 
 def plan_artifacts(
-    top: Path, files: Mapping[bytes, Path], run_later: Collection[str], *, case_sensitive: bool
+    top: Path, files: Mapping[bytes, Path | ArchivedFile], run_later: Collection[str], *, case_sensitive: bool
 ) -> ArtifactPlan:
     """Compare files with the work tree; call it in a thread.
 
     Raises:
         Refused: Reason ``conflict``, if a folder or a link to one is in the way, or two of the files would be one.
     """
-    names = [os.fsdecode(path) for path in files]
-    if not case_sensitive:
-        names = [normalize("NFC", name).casefold() for name in names]
-    if len(set(names) - folders_of(names)) < len(names):
+    if has_same_names(files, case_sensitive=case_sensitive):
         raise Refused("two of the files have the same name on this disk", reason="conflict", hint="name only one")
     seen, obstacles = {}, set()
     with WorkTree(top) as tree:
         # Links come last, so that each finds its target.
-        for path in sorted(files, key=lambda path: (files[path].is_symlink(), path)):
-            source = files[path]
-            stamp = tree.stamp(path)
+        stamps = tree.stamps(sorted(files, key=lambda path: (_is_link(files[path]), path)))
+        checked_folders = set()
+        for path, stamp in stamps.items():
+            source, folder = files[path], path.rpartition(b"/")[0]
             if stamp is None:
-                obstacles.add(tree.obstacle(path, ()))
+                if folder not in checked_folders and (obstacle := tree.obstacle(path, ())):
+                    obstacles.add(obstacle)
+                checked_folders.add(folder)
             elif not (stat.S_ISREG(stamp.mode) or stat.S_ISLNK(stamp.mode)):
                 obstacles.add(path)
-            elif _is_same(source, top / os.fsdecode(path), stamp):
+            elif _is_same(source, f"{top}/{os.fsdecode(path)}", stamp):
                 continue
             seen[path] = stamp
-    if in_the_way := tuple(sorted(obstacles - {b""})):
+    if in_the_way := tuple(sorted(obstacles)):
         message = f"a link, folder or file is in the way: {name_some(in_the_way)}; nothing was changed"
         raise Refused(message, reason="conflict", hint="move it away, then run the command again")
     later = tuple(path for path in seen if runs_later(path, run_later) or _is_imported(path))
     own = read_start(os.path.realpath(sys.executable), _ELF_MACHINE.stop) or b""
-    folders = {os.path.dirname(path) for path in seen if os.path.basename(path) in (b"CMakeCache.txt", b"build.ninja")}
+    folders = {os.path.dirname(path) for path in seen if (b"/" + path).endswith(_BUILD_FILES)}
     builds = tuple(folder + b"/" for folder in sorted(folders) if is_configured_build(top / os.fsdecode(folder)))
     return ArtifactPlan(seen, later, tuple(path for path in seen if _is_foreign(files[path], own)), builds)
 
@@ -205,7 +212,14 @@ def find_replaced_non_builds(top: Path, plan: ArtifactPlan, in_git: Collection[b
     return [path for path in replaced if path not in built]
 
 
-def _is_same(source: Path, local: Path, stamp: FileStamp) -> bool:
+def _is_link(source: Path | ArchivedFile) -> bool:
+    return isinstance(source, Path) and source.is_symlink()
+
+
+def _is_same(source: Path | ArchivedFile, local: str, stamp: FileStamp) -> bool:
+    if isinstance(source, ArchivedFile):
+        is_alike = stamp.bytes == source.size_bytes and source.is_executable == bool(stamp.mode & stat.S_IXUSR)
+        return is_alike and stat.S_ISREG(stamp.mode) and read_start(local, stamp.bytes + 1) == source.read()
     if source.is_symlink() or stat.S_ISLNK(stamp.mode):
         return source.is_symlink() and stat.S_ISLNK(stamp.mode) and os.readlink(source) == os.readlink(local)
     return not (source.stat().st_mode ^ stamp.mode) & stat.S_IXUSR and filecmp.cmp(source, local, shallow=False)
@@ -216,18 +230,18 @@ def _is_imported(path: bytes) -> bool:
     return not {*DEPENDENCIES, "site-packages"}.isdisjoint(os.fsdecode(path).casefold().split("/"))
 
 
-def _is_foreign(file: Path, own: bytes) -> bool:
+def _is_foreign(file: Path | ArchivedFile, own: bytes) -> bool:
     """Check whether a file is machine code of another kind than a program of this machine, which starts as ``own``."""
-    if file.is_symlink():
+    if _is_link(file):
         return False
-    start = read_start(str(file), _ELF_MACHINE.stop) or b""
+    start = file.read() if isinstance(file, ArchivedFile) else read_start(str(file), _ELF_MACHINE.stop) or b""
     if start.startswith(_ELF):
         return not own.startswith(_ELF) or start[_ELF_MACHINE] != own[_ELF_MACHINE]
     return start.startswith(_MACH_O) and own.startswith(_ELF)
 
 
 async def write_artifacts(
-    context: TaskContext, task: Task, top: Path, files: Mapping[bytes, Path], plan: ArtifactPlan
+    context: TaskContext, task: Task, top: Path, files: Mapping[bytes, Path | ArchivedFile], plan: ArtifactPlan
 ) -> Copy | None:
     """Write the planned files, and return the copy of those that they replace.
 
@@ -241,11 +255,8 @@ async def write_artifacts(
     copy = await keep_only_copies(undo_dir, Loss(replaced, DELETED | {BUILD_OUTPUT}), what) if replaced else None
 
     def write() -> None:
-        written = {}
         with own_writes(str(undo_dir), str(top), replaced), open_for_writing(top, plan.seen, folder) as tree:
-            for path, stamp in plan.seen.items():
-                tree.put(path, files[path], stamp)
-                written[path] = tree.stamp(path)
+            written = tree.put({path: NewFile(files[path], stamp) for path, stamp in plan.seen.items()})
         if copy:
             unchanged = find_unchanged(context.folder, plan.seen)
             mark_older_files(copy, {os.path.relpath(top / path, copy.path) for path in unchanged})

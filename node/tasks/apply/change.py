@@ -16,19 +16,20 @@ import shutil
 import stat
 import tempfile
 import time
-from collections.abc import Callable, Collection, Sequence
+from collections.abc import Callable, Collection, Mapping, Sequence
 from dataclasses import dataclass
 from pathlib import Path
 
 import trio
 
-from mesh.base.disk import sync_to_disk
 from mesh.base.errors import Refused
 from node.base.git.empty_folders import folders_above
 from node.base.git.repository import Repository
+from node.base.system.batch_sync import sync_together
+from node.base.system.files import opened_user_folder
 from node.tasks.apply.merge import TreeMerge
 from node.tasks.apply.plan import FileChange, MergePlan, runs_later
-from node.tasks.apply.work_tree import FileChanged, FileStamp, SameFiles, WorkTree, fold_case, open_for_writing
+from node.tasks.apply.work_tree import FileChanged, FileStamp, NewFile, SameFiles, WorkTree, fold_case, open_for_writing
 from node.tasks.requester.files.private_files import is_log
 from node.tasks.state.set_aside import copy_json, keep_only_copies
 from node.undo.loss import Loss
@@ -54,33 +55,28 @@ class Originals:
     def __init__(self, folder: Path) -> None:
         self._folder = folder
 
-    def save(self, tree: WorkTree, path: bytes) -> None:
-        """Copy a file before it is replaced or deleted, or record that the work tree does not have it; an earlier copy
-        stays.
+    def save(self, tree: WorkTree, seen: Mapping[bytes, FileStamp | None]) -> None:
+        """Copy files before they are replaced or deleted, or record that the work tree does not have them.
+
+        An earlier copy stays. A file that is no longer as it was ``seen`` gets none, since it will not be replaced.
         """
-        place = self._place(path)
-        if place.is_symlink() or place.exists() or self.was_absent(path):
+        places = {path: self._place(path) for path in seen if not (self.find(path) or self.was_absent(path))}
+        if not places:
             return
         self._folder.mkdir(mode=0o700, exist_ok=True)
-        found = tree.stamp(path)
-        if found is None:
-            place.with_suffix(_ABSENT).touch()
-            return
-        fresh = place.with_suffix(".new")
-        fresh.unlink(missing_ok=True)
-        if (target := tree.link_target(path)) is not None:
-            fresh.symlink_to(os.fsdecode(target))
-        else:
-            with tree.open(path) as file, fresh.open("wb") as copy:
-                shutil.copyfileobj(file, copy)
-                copy.flush()
-                os.fchmod(copy.fileno(), found.mode & 0o777)
-                sync_to_disk(copy.fileno())
-        fresh.rename(place)
-
-    def forget(self, path: bytes) -> None:
-        """Delete a copy that may not be the file which was to be replaced."""
-        self._place(path).unlink(missing_ok=True)
+        copies = {}
+        for path, found in tree.stamps(places).items():
+            if found is None and seen[path] is None:
+                places[path].with_suffix(_ABSENT).touch()
+            elif found is not None and found == seen[path]:
+                copies[path] = places[path].with_suffix(".new")
+                _copy(tree, path, copies[path], found.mode & 0o777)
+        with opened_user_folder(self._folder) as at:
+            sync_together(at, [os.fsencode(copy.name) for copy in copies.values()])
+            for path, found in tree.stamps(copies).items():
+                if found == seen[path]:
+                    copies[path].rename(places[path])
+            sync_together(at, [b""])
 
     def find(self, path: bytes) -> Path | None:
         """Return the copy of a file; None if there is none."""
@@ -93,6 +89,16 @@ class Originals:
 
     def _place(self, path: bytes) -> Path:
         return self._folder / hashlib.sha256(path).hexdigest()
+
+
+def _copy(tree: WorkTree, path: bytes, copy: Path, mode: int) -> None:
+    copy.unlink(missing_ok=True)
+    if (target := tree.link_target(path)) is not None:
+        copy.symlink_to(os.fsdecode(target))
+        return
+    with tree.open(path) as source, copy.open("wb") as file:
+        shutil.copyfileobj(source, file)
+        os.fchmod(file.fileno(), mode)
 
 
 def adopt_line_ends(local: bytes, before: Path, after: Path) -> None:
@@ -329,23 +335,23 @@ def _change(job: TreeChange, stage: Path, folder: Path, undo_dir: Path) -> bytes
     paths = [os.path.join(top, os.fsdecode(change.path)) for change in changes]
     originals = Originals(folder / FOLDER)
     with own_writes(str(undo_dir), str(top), paths), open_for_writing(top, job.seen, folder) as tree:
-        for change in changes:
-            save = not job.undo and change.before is not None and change.path in job.exact
-            try:
-                if save:
-                    originals.save(tree, change.path)
-                _change_file(job, change, tree, stage, originals, needed)
-            except FileChanged as moved:
-                if save:
-                    originals.forget(change.path)
-                return moved.path
+        saved = [one.path for one in changes if not job.undo and one.before is not None and one.path in job.exact]
+        originals.save(tree, {path: job.seen[path] for path in saved})
+        files = {}
+        try:
+            for change in changes:
+                if file := _change_file(job, change, tree, stage, originals, needed):
+                    files[change.path] = file
+            tree.put(files)
+        except FileChanged as moved:
+            return moved.path
     return b""
 
 
 def _change_file(
     job: TreeChange, change: FileChange, tree: WorkTree, stage: Path, originals: Originals, needed: Collection[bytes]
-) -> None:
-    """Delete or write one file; ``needed`` are the directories that get files.
+) -> NewFile | None:
+    """Delete one file, or return what to write in its place; ``needed`` are the directories that get files.
 
     Raises:
         FileChanged: The file was changed meanwhile.
@@ -355,14 +361,13 @@ def _change_file(
     restored = job.undo and path in job.exact
     if change.after is None or (restored and originals.was_absent(path) and path in job.left_out):
         tree.remove(path, seen, () if change.after else needed)
-        return
+        return None
     if restored and (copy := originals.find(path)) is not None:
-        tree.put(path, copy, seen, copy.lstat().st_mode & 0o777)
-        return
+        return NewFile(copy, seen, copy.lstat().st_mode & 0o777)
     source, mode = stage / "after" / os.fsdecode(path), None
     if change.before is not None and seen is not None and stat.S_ISREG(seen.mode) and not source.is_symlink():
         with tree.open(path) as file:
             adopt_line_ends(file.read(), stage / "before" / os.fsdecode(path), source)
         # With core.fileMode=false the permissions on disk are not those in git.
         mode = seen.mode & 0o777 if change.before[0] == change.after[0] else None
-    tree.put(path, source, seen, mode)
+    return NewFile(source, seen, mode)

@@ -3,9 +3,10 @@
 from __future__ import annotations
 
 import os
+import re
 from collections.abc import Iterable
 from dataclasses import dataclass
-from fnmatch import fnmatchcase
+from fnmatch import translate
 
 from mesh.base.errors import Refused
 from mesh.base.printable import escaped_exactly, first_few
@@ -106,6 +107,11 @@ RUNS_LATER = (
 """Patterns of files and directories that a program runs or obeys without asking; they apply in every directory, in
 upper and lower case.
 """
+_NAME_THAT_RUNS = re.compile("|".join(translate(pattern.partition("/")[0]) for pattern in RUNS_LATER))
+"""The name of such a file, or of a link in the place of its outermost directory."""
+_PATH_THAT_RUNS = re.compile(
+    "|".join(re.escape(f"/{pattern}") + ("" if pattern.endswith("/") else r"/\Z") for pattern in RUNS_LATER)
+)
 
 
 @dataclass(frozen=True, slots=True)
@@ -184,16 +190,8 @@ def runs_later(path: bytes, known: Iterable[str] = ()) -> bool:
     folders = [f"{one.casefold()}/" for one in known]
     if any(text.startswith(folder) or folder.startswith(text) for folder in folders):
         return True
-    below = [text, *(text[at + 1 :] for at, char in enumerate(text[:-1]) if char == "/")]
-    name = below[-1].rstrip("/")
-    if any(pattern.startswith(f"{name}/") for pattern in RUNS_LATER):
-        return True
-    return any(
-        any(part.startswith(pattern) for part in below)
-        if pattern.endswith("/")
-        else fnmatchcase(name, pattern) or f"{pattern}/" in below
-        for pattern in RUNS_LATER
-    )
+    name = text[:-1].rpartition("/")[2]
+    return bool(_NAME_THAT_RUNS.match(name) or _PATH_THAT_RUNS.search(f"/{text}"))
 
 
 def check_plan(

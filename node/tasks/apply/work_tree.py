@@ -1,4 +1,4 @@
-"""File access to the user's work tree: replaces single files atomically, follows no link, and overwrites no file that
+"""File access to the user's work tree: replaces each file atomically, follows no link, and overwrites no file that
 changed since the plan.
 
 Each path is opened directory by directory from the top, so that a link on the way cannot lead outside. The state of
@@ -7,24 +7,28 @@ each file is recorded before a change is planned; a file whose state differs lat
 
 from __future__ import annotations
 
+import glob
 import os
 import secrets
 import shutil
 import stat
 import unicodedata
-from collections.abc import Collection, Container, Iterable, Iterator
+from collections.abc import Collection, Container, Iterable, Iterator, Mapping
 from contextlib import contextmanager, suppress
 from pathlib import Path
 from typing import BinaryIO, NamedTuple
 
-from mesh.base.disk import sync_to_disk
+from node.base.git.empty_folders import folders_above
+from node.base.system.batch_sync import sync_together
 from node.base.system.disk import Descriptor, replace_file
+from node.base.system.files import by_folder
 from node.base.system.open_at import open_file
+from node.tasks.state.artifact_archive import ArchivedFile
 
 _FOLDER = os.O_RDONLY | os.O_DIRECTORY | os.O_NOFOLLOW | os.O_CLOEXEC
 _TEMPORARY = b".hivemesh-"
 _WRITING = "writing"
-"""File in a task's folder with the paths at which a work tree may have a temporary file."""
+"""File in a task's folder with the starts of the paths at which a work tree may have temporary files."""
 
 
 def fold_case(path: bytes) -> str:
@@ -39,6 +43,20 @@ class FileStamp(NamedTuple):
     bytes: int
     changed_ns: int
     mode: int
+
+
+class NewFile(NamedTuple):
+    """A file or link that is to be written.
+
+    Attributes:
+        source: Regular file, or a link that is copied as a link.
+        seen: Recorded state of the present file; None if there was none.
+        mode: Permissions; by default those of the file it replaces, or of its directory.
+    """
+
+    source: Path | ArchivedFile
+    seen: FileStamp | None
+    mode: int | None = None
 
 
 class FileChanged(Exception):
@@ -63,7 +81,7 @@ class WorkTree:
     def __init__(self, top: Path) -> None:
         self._at = os.open(top, os.O_RDONLY | os.O_DIRECTORY | os.O_CLOEXEC)
         self.temporary = _TEMPORARY + secrets.token_hex(8).encode()
-        """The name of each file while it is written."""
+        """The start of each file's name while it is written."""
 
     def __enter__(self) -> WorkTree:
         return self
@@ -73,12 +91,15 @@ class WorkTree:
 
     def stamp(self, path: bytes) -> FileStamp | None:
         """Return the state of the file at a path; None if there is none."""
-        try:
-            with self._parent_of(path) as (at, name):
-                found = os.stat(name, dir_fd=at, follow_symlinks=False)
-        except OSError:
-            return None
-        return FileStamp(found.st_ino, found.st_size, found.st_ctime_ns, found.st_mode)
+        return self.stamps([path])[path]
+
+    def stamps(self, paths: Collection[bytes]) -> dict[bytes, FileStamp | None]:
+        """Return the state of each file; it is quickest with sorted paths."""
+        found: dict[bytes, FileStamp | None] = dict.fromkeys(paths)
+        for group in by_folder(paths):
+            with suppress(OSError), self._parent_of(group[0]) as (at, _):
+                found.update((path, _stamp(at, path.rpartition(b"/")[2])) for path in group)
+        return found
 
     def obstacle(self, path: bytes, deleted: Container[bytes]) -> bytes:
         """Return the path of a file that is in the way of a new one; empty if there is none.
@@ -129,54 +150,45 @@ class WorkTree:
             return os.readlink(name, dir_fd=at)
         return None
 
-    def put(self, path: bytes, source: Path, seen: FileStamp | None, mode: int | None = None) -> None:
-        """Write a file or link, by default with the permissions of the file it replaces, or of its directory.
+    def put(self, files: Mapping[bytes, NewFile]) -> dict[bytes, FileStamp | None]:
+        """Write files and links durably, in order, and return their new states. Missing directories are created.
 
-        Args:
-            path: Path to write to; missing directories are created.
-            source: Regular file, or a link that is copied as a link.
-            seen: Recorded state of the present file; None if there was none.
-            mode: Permissions of the file.
+        All are written under temporary names and synced together before the first gets its name, so neither a kill nor
+        a power cut leaves part of a file under it.
 
         Raises:
-            FileChanged: The file at that path has another state; it is left as it is.
+            FileChanged: A file has another state; it is left as it is, and so are those after it.
             OSError: The disk cannot be written, or there is a link on the way.
         """
-        with self._parent_of(path, make=True) as (at, name):
-            fresh = self.temporary
-            try:
-                self._write(at, fresh, source, seen, mode)
-                if self.stamp(path) != seen:
-                    raise FileChanged(path)
-                if seen is not None:
-                    os.rename(fresh, name, src_dir_fd=at, dst_dir_fd=at)
-                else:
-                    # Unlike a rename, a hard link never replaces an existing file.
-                    os.link(fresh, name, src_dir_fd=at, dst_dir_fd=at, follow_symlinks=False)
-            except FileExistsError:
-                raise FileChanged(path) from None
-            except OSError as error:
-                if error.filename == fresh:
-                    error.filename = path
-                raise
-            finally:
-                with suppress(FileNotFoundError):
-                    os.unlink(fresh, dir_fd=at)
-
-    def _write(self, at: int, name: bytes, source: Path, seen: FileStamp | None, mode: int | None) -> None:
-        if source.is_symlink():
-            os.symlink(os.readlink(source), name, dir_fd=at)
-            return
-        allowed = seen.mode if seen is not None and stat.S_ISREG(seen.mode) else os.fstat(at).st_mode
-        fd = os.open(name, os.O_WRONLY | os.O_CREAT | os.O_EXCL | os.O_NOFOLLOW | os.O_CLOEXEC, 0o600, dir_fd=at)
-        with os.fdopen(fd, "wb") as out, source.open("rb") as file:
-            shutil.copyfileobj(file, out)
-            out.flush()
-            if mode is None:
-                rights = allowed & 0o666
-                mode = rights | (rights & 0o444) >> 2 if os.fstat(file.fileno()).st_mode & 0o100 else rights
-            os.fchmod(fd, mode)
-            sync_to_disk(fd)
+        names = {path: b"%s-%d" % (self.temporary, number) for number, path in enumerate(files)}
+        written: dict[bytes, FileStamp | None] = {}
+        size_bytes, path = 0, b""
+        try:
+            for group in by_folder(files):
+                with self._parent_of(group[0], make=True) as (at, _):
+                    folder_mode = os.fstat(at).st_mode
+                    for path in group:
+                        size_bytes += _write(at, names[path], files[path], folder_mode)
+            sync_together(self._at, [one[: one.rfind(b"/") + 1] + name for one, name in names.items()], size_bytes)
+            for group in by_folder(files):
+                with self._parent_of(group[0]) as (at, _):
+                    for path in group:
+                        written[path] = _give_name(at, names[path], path, files[path].seen)
+        except FileExistsError:
+            raise FileChanged(path) from None
+        except OSError as error:
+            if error.filename == names.get(path):
+                error.filename = path
+            raise
+        finally:
+            for group in by_folder(one for one in files if one not in written):
+                with suppress(OSError), self._parent_of(group[0]) as (at, _):
+                    for unwritten in group:
+                        with suppress(FileNotFoundError):
+                            os.unlink(names[unwritten], dir_fd=at)
+        if written:
+            sync_together(self._at, [b"", *(folder + b"/." for folder in folders_above(written))])
+        return written
 
     def remove(self, path: bytes, seen: FileStamp | None, needed: Collection[bytes] = ()) -> None:
         """Delete a file and the directories that become empty, but none of ``needed``.
@@ -226,12 +238,58 @@ class WorkTree:
             os.close(at)
 
 
+def _stamp(at: int, name: bytes) -> FileStamp | None:
+    try:
+        found = os.lstat(name, dir_fd=at)
+    except OSError:
+        return None
+    return FileStamp(found.st_ino, found.st_size, found.st_ctime_ns, found.st_mode)
+
+
+def _write(at: int, name: bytes, file: NewFile, folder_mode: int) -> int:
+    """Create a file or link in an open directory, and return its size."""
+    source, seen, mode = file
+    if isinstance(source, Path) and source.is_symlink():
+        os.symlink(os.readlink(source), name, dir_fd=at)
+        return 0
+    with Descriptor(os.open(name, os.O_WRONLY | os.O_CREAT | os.O_EXCL | os.O_NOFOLLOW, 0o600, dir_fd=at)) as fd:
+        if isinstance(source, Path):
+            with open(fd, "wb", closefd=False) as out, source.open("rb") as content:
+                shutil.copyfileobj(content, out)
+                size_bytes, is_executable = out.tell(), bool(os.fstat(content.fileno()).st_mode & stat.S_IXUSR)
+        else:
+            size_bytes, is_executable, rest = source.size_bytes, source.is_executable, source.read()
+            while rest:
+                rest = rest[os.write(fd, rest) :]
+        if mode is None:
+            mode = (seen.mode if seen is not None and stat.S_ISREG(seen.mode) else folder_mode) & 0o666
+            if is_executable:
+                mode |= (mode & 0o444) >> 2
+        os.fchmod(fd, mode)
+    return size_bytes
+
+
+def _give_name(at: int, temporary: bytes, path: bytes, seen: FileStamp | None) -> FileStamp | None:
+    """Put a temporary file in its place, and return its state."""
+    name = path.rpartition(b"/")[2]
+    if seen is None:
+        # Unlike a rename, a hard link never replaces an existing file.
+        os.link(temporary, name, src_dir_fd=at, dst_dir_fd=at, follow_symlinks=False)
+        os.unlink(temporary, dir_fd=at)
+    elif _stamp(at, name) == seen:
+        os.rename(temporary, name, src_dir_fd=at, dst_dir_fd=at)
+    else:
+        raise FileChanged(path)
+    return _stamp(at, name)
+
+
 @contextmanager
 def open_for_writing(top: Path, paths: Iterable[bytes], folder: Path) -> Iterator[WorkTree]:
     """Open a work tree to write some files. A task's ``folder`` meanwhile records what a kill could leave behind."""
     _remove_recorded(folder / _WRITING)
     with WorkTree(top) as tree:
-        places = {os.path.join(bytes(top), os.path.dirname(path), tree.temporary) for path in paths}
+        directories = {path.rpartition(b"/")[0] for path in paths}
+        places = [os.path.join(bytes(top), directory, tree.temporary) for directory in directories]
         replace_file(folder / _WRITING, b"\0".join(places), durable=True)
         try:
             yield tree
@@ -249,8 +307,9 @@ def _remove_recorded(record: Path) -> None:
     with suppress(OSError):
         for path in record.read_bytes().split(b"\0"):
             if os.path.basename(path).startswith(_TEMPORARY):
-                with suppress(OSError):
-                    os.unlink(path)
+                for file in glob.glob(glob.escape(path) + b"*"):
+                    with suppress(OSError):
+                        os.unlink(file)
         record.unlink()
 
 

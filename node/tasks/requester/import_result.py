@@ -34,7 +34,7 @@ from node.base.system.open_at import open_file
 from node.base.system.remove import remove_parts
 from node.tasks.requester.receive_files import receive_artifacts
 from node.tasks.requester.received_objects import check_origin
-from node.tasks.state.artifact_folder import ARTIFACTS, NEW_ARTIFACTS, read_missing
+from node.tasks.state.artifact_folder import ARTIFACTS, NEW_ARTIFACTS, list_archived, read_missing
 from node.tasks.state.context import TaskContext
 from node.tasks.state.missing_artifacts import ALL, describe_missing, find_unmatched
 from node.tasks.state.ref_store import open_store
@@ -81,20 +81,29 @@ def find_renamed(before: Path, mark: int) -> Path | None:
 
 
 def _walk(folder: Path) -> Iterator[str]:
-    for place, folders, names in os.walk(folder):
+    """Yield the path of each artifact in a task's directory."""
+    archived = set()
+    for path, _ in list_archived(folder):
+        archived.add(os.fsdecode(path))
+        yield os.fsdecode(path)
+    top = f"{folder / ARTIFACTS}/"
+    for place, folders, names in os.walk(top):
         links = [name for name in folders if os.path.islink(os.path.join(place, name))]
-        yield from (os.path.relpath(os.path.join(place, name), folder) for name in (*names, *links))
+        paths = (os.path.join(place, name).removeprefix(top) for name in (*names, *links))
+        yield from (path for path in paths if path not in archived)
 
 
-def list_files(folder: Path) -> list[str]:
-    """List the files and links below a directory by relative path, sorted; at most LISTED_MAX."""
-    return sorted(itertools.islice(_walk(folder), LISTED_MAX))
+def list_artifacts(folder: Path) -> list[str]:
+    """List the artifacts in a task's directory, sorted; at most LISTED_MAX, and none if they cannot be read."""
+    with suppress(OSError):
+        return sorted(itertools.islice(_walk(folder), LISTED_MAX))
+    return []
 
 
 def _with_artifacts(folder: Path, task: Task, imported: ImportedResult) -> ImportedResult:
     """Count the artifacts that have arrived, and name the missing ones."""
     assert imported.result is not None
-    spec, paths, missing = task.spec, list(_walk(folder / ARTIFACTS)), read_missing(folder)
+    spec, paths, missing = task.spec, list(_walk(folder)), read_missing(folder)
     if (folder / ARTIFACTS).exists():
         missing |= find_unmatched(spec.artifacts, spec.folder, [*paths, *missing], only_written=spec.access.as_me)
     note = describe_missing(missing)

@@ -787,6 +787,8 @@ class TaskTracker:
         if download.end != report.result_bytes:
             raise PeerFault("the other machine reported the end of the task before it had sent the whole result")
         await download.sync()
+        if STATES[report.state] != "done":  # Nothing will be applied.
+            self._context.to_apply.discard(task.key.task)
         imported = await import_with_artifacts(self._context, task, report.detail)
         # Git has no exit code for a full disk.
         has_failed = imported.result is None or (imported.result.tip and not imported.result.ref)

@@ -188,6 +188,7 @@ class TaskContext:
         source_times: Cache of ``_list_sources``: by the last snapshot's indexes, its unsure files and the result.
         extra_commits: Cache of ``read_extra_commit``.
         without_room: Tasks whose output, result or state waits for room on this machine's disk.
+        to_apply: Tasks that ``run --apply`` waits for, whose small artifacts need not be unpacked here first.
     """
 
     read_settings: Callable[[], RunSettings]
@@ -235,6 +236,7 @@ class TaskContext:
     source_times: dict[object, tuple[set[str], dict[str, str]]] = field(default_factory=dict)
     extra_commits: dict[object, tuple[StoredFiles, bytes]] = field(default_factory=dict)
     without_room: set[Key] = field(default_factory=set)
+    to_apply: set[bytes] = field(default_factory=set)
     signals: TaskSignals = field(default_factory=TaskSignals)
     locks: TaskLocks = field(default_factory=TaskLocks)
     ends: TaskEnds = field(default_factory=TaskEnds)

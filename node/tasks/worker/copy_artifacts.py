@@ -12,17 +12,28 @@ import shutil
 import stat
 from collections import Counter
 from contextlib import suppress
+from functools import partial
 from pathlib import Path
+from typing import IO
 
 from node.base.git.bare import IDENTITY
 from node.base.git.tree_check import is_git_name
-from node.base.messages.output import FILES_MAX
+from node.base.messages.output import FILES_MAX, PATH_BYTES_MAX
 from node.base.messages.transfer import RESULT_BYTES_MAX
 from node.base.system.files import inner_place, opened_folder, read_plain
 from node.base.system.free_space import DISK_FREE_BYTES_MIN
 from node.base.system.open_at import open_file
 from node.tasks.agent.given_login import FILE_BYTES_MAX, LOGIN_FORMS
-from node.tasks.state.artifact_folder import ARTIFACTS, NEW_ARTIFACTS, finish_artifacts, read_missing, record_missing
+from node.tasks.state.artifact_archive import SMALL_FILE_BYTES, encode_entry
+from node.tasks.state.artifact_folder import (
+    ARCHIVE,
+    ARTIFACTS,
+    NEW_ARTIFACTS,
+    finish_artifacts,
+    has_archive,
+    read_missing,
+    record_missing,
+)
 from node.tasks.state.artifact_links import find_stray_links
 from node.tasks.state.artifact_patterns import from_top, matcher
 from node.tasks.state.context import TaskContext
@@ -32,7 +43,7 @@ from node.tasks.worker.collect_script import RESULT_INDEX
 from node.tasks.worker.job import start_folder
 from node.tasks.worker.listed_paths import holds_text
 from node.tasks.worker.uncollected import tracked_files
-from node.tasks.worker.workspace.output import Found, list_files, read_link
+from node.tasks.worker.workspace.output import Found, list_files, read_link, read_small_files
 from node.tasks.worker.workspace_parts import READY
 
 _LITERAL_START = re.compile(r"[\w./ -]*", re.ASCII)
@@ -54,6 +65,9 @@ def copy_artifacts(context: TaskContext, task: Task) -> bool:
         missing = {ALL: _ERRORS.get(getattr(error, "errno", 0), "unreadable")}
     if ALL in missing:
         shutil.rmtree(folder / NEW_ARTIFACTS, ignore_errors=True)
+        if not has_archive(folder):
+            with suppress(OSError):
+                (folder / ARCHIVE).unlink()
         with suppress(OSError):  # Without copies and a record, the requester hears that they are gone.
             record_missing(folder, missing)
     return any(cause not in _WITHOUT_CONTENT for cause in missing.values())
@@ -75,9 +89,15 @@ def _copy_all(context: TaskContext, task: Task, folder: Path) -> Missing:
         missing |= dict.fromkeys(_linked_from_outside(tree, files), "hard_link")
     logins = (read_plain(folder / LOGIN_FORMS, FILE_BYTES_MAX) or b"").splitlines()
     shutil.rmtree(fresh, ignore_errors=True)
+    (folder / ARCHIVE).unlink(missing_ok=True)
     fresh.mkdir(mode=0o700)
     with opened_folder(tree) as top:
-        for path in files.keys() - missing.keys():
+        small = {path for path in files.keys() - missing.keys() if files[path].st_size < SMALL_FILE_BYTES}
+        large = files.keys() - missing.keys() - small
+        if small:
+            with open(folder / ARCHIVE, "xb", 1 << 20, opener=partial(os.open, mode=0o600)) as archive:
+                missing |= _archive(top, small, archive, logins)
+        for path in large:
             if cause := _copy(top, path, fresh / path, logins):
                 missing[path] = cause
         links = {path: read_link(top, path) for path in found.keys() - files.keys()}
@@ -89,7 +109,7 @@ def _copy_all(context: TaskContext, task: Task, folder: Path) -> Missing:
     if stray:  # A link that git tracks comes with the changes.
         in_result = tracked_files(folder, task, RESULT_INDEX) or tracked_files(folder, task)
         missing |= dict.fromkeys(stray.difference(in_result), "link")
-    finish_artifacts(folder, copied, missing)
+    finish_artifacts(folder, list(map(os.fsencode, (large & copied) | (links.keys() - stray))), missing)
     return missing
 
 
@@ -133,6 +153,21 @@ def _linked_from_outside(tree: Path, files: Found) -> set[str]:
     linked = {path: state for path, state in files.items() if state.st_nlink > 1}
     in_tree = Counter(state.st_ino for state in list_files(tree, lambda path, name: False).values()) if linked else {}
     return {path for path, state in linked.items() if in_tree.get(state.st_ino) != state.st_nlink}
+
+
+def _archive(top: int, paths: set[str], archive: IO[bytes], logins: list[bytes]) -> Missing:
+    """Write small files into an archive; returns those that cannot be read or hold the agent's login."""
+    missing: Missing = {}
+    for path, file in read_small_files(top, sorted(map(os.fsencode, paths))):
+        if file is None:
+            missing[os.fsdecode(path)] = "unreadable"
+        elif len(path) > PATH_BYTES_MAX:
+            missing[os.fsdecode(path)] = "long_name"
+        elif logins and any(login in file.content for login in logins):
+            missing[os.fsdecode(path)] = "login"
+        else:
+            archive.write(encode_entry(path, file.content, bool(file.state.st_mode & stat.S_IXUSR)))
+    return missing
 
 
 def _copy(top: int, path: str, copy: Path, logins: list[bytes]) -> str:

@@ -11,7 +11,7 @@ from pathlib import Path
 
 from node.base.system.files import opened_folder, opened_inner
 from node.base.system.open_at import read_file
-from node.tasks.state.artifact_folder import ARTIFACTS
+from node.tasks.state.artifact_folder import ARTIFACTS, has_archive
 from node.tasks.state.result import HEAD_BYTES_MAX, BadResult, ResultHeader, read_result_head_untrusted
 from node.tasks.worker.workspace_parts import IGNORED_FILES, OTHER_FILES
 
@@ -34,7 +34,11 @@ def has_files(folder: Path, name: str, inode: int = 0) -> bool:
 
 def has_artifacts(folder: Path) -> bool:
     """Check for artifacts in a task's directory; a worker's copies count only until they were fetched."""
-    return has_files(folder, ARTIFACTS) and not os.path.lexists(folder / FETCHED)
+    return _stores_artifacts(folder) and not os.path.lexists(folder / FETCHED)
+
+
+def _stores_artifacts(folder: Path) -> bool:
+    return has_files(folder, ARTIFACTS) or has_archive(folder)
 
 
 def untaken_result(folder: Path, inode: int = 0) -> ResultHeader | None:
@@ -49,7 +53,7 @@ def stored_result(folder: Path, inode: int = 0) -> ResultHeader | None:
         for id_chars in (40, 64):
             with suppress(BadResult):
                 head = read_result_head_untrusted(data, id_chars=id_chars)
-                return head if head.tip or head.unmerged or head.artifacts or has_files(folder, ARTIFACTS) else None
+                return head if head.tip or head.unmerged or head.artifacts or _stores_artifacts(folder) else None
     return None
 
 

@@ -21,6 +21,7 @@ from node.base.git.unpack import TAKE_CONFIG, index_pack, read_chunks
 from node.base.system.cache import measure
 from node.base.system.files import inner_place, opened_folder, read_inner, read_plain
 from node.base.system.open_at import open_file
+from node.tasks.state.artifact_folder import unpack_artifacts
 from node.tasks.worker.left_work import BUNDLE, PATCH, bundle_start, untaken_result
 
 HISTORY_BYTES_MAX = 20_000_000
@@ -101,9 +102,12 @@ def _replace(top: int, path: str, text: str) -> None:
 async def bundle_result(git: Git, folder: Path, mirrors_dir: Path, base: str | None, inode: int = 0) -> None:
     """Turn an untaken result into BUNDLE. If that lacks some history, also write its changes since ``base`` to PATCH.
 
+    The artifacts become plain files too.
+
     Raises:
         OSError: The disk failed; the result stays.
     """
+    await run_sync(unpack_artifacts, folder)
     if (head := untaken_result(folder, inode)) is None:
         return
     refs = {f"refs/heads/{name}": commit for name, commit in (("result", head.tip), ("left", head.unmerged)) if commit}

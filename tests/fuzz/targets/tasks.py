@@ -6,6 +6,7 @@ import hashlib
 import json
 import os
 import tempfile
+from contextlib import suppress
 from functools import cache
 from pathlib import Path
 from types import SimpleNamespace
@@ -45,6 +46,7 @@ from node.tasks.executor.credential_proxy import read_request_untrusted
 from node.tasks.executor.output_log import FRAME_BYTES_MAX, SEGMENTS_MAX, LogWriter
 from node.tasks.executor.upstream_proxy import proxied_request_untrusted
 from node.tasks.requester.receive_output import OutputReceiver, ResultDownload
+from node.tasks.state.artifact_archive import Archive, BadArchive, encode_entry, read_archive_untrusted
 from node.tasks.state.result import note_of, read_result_head_untrusted
 from node.tasks.state.task import WORKED, Key, Task
 from node.tasks.worker.server import read_offer_untrusted
@@ -241,6 +243,18 @@ def take_result_head(data: bytes) -> None:
     assert note_of(head).isprintable()
 
 
+ARCHIVE = encode_entry(b"out/a", b"one", False) + encode_entry(b"out/b/c", b"", True, True, 7)
+
+
+def take_archive(data: bytes) -> None:
+    """Whatever an archive says, each file lies in it and stays in its tree."""
+    with tempfile.TemporaryFile(buffering=0) as file, suppress(BadArchive):
+        file.write(data)
+        for path, archived in read_archive_untrusted(Archive(os.dup(file.fileno()))):
+            assert {b"", b"..", b".git"}.isdisjoint(path.split(b"/"))
+            assert archived.offset + archived.size_bytes <= len(data)
+
+
 def take_head(data: bytes) -> None:
     """Whatever a task asks its proxy for, a port is a port, and what is sent on has one head with one end."""
     wanted = read_head_untrusted(data)
@@ -354,6 +368,7 @@ TASKS = {
         near=st.lists(PARTS, max_size=20).map(chunked),
         rounds=30,
     ),
+    "node.tasks.state.artifact_archive.read_archive_untrusted": Target(take_archive, (ARCHIVE,)),
     "node.tasks.state.result.read_result_head_untrusted": Target(
         take_result_head, (RESULT_HEAD, b"hivemesh-result 1\nfault size\n\n")
     ),

@@ -358,6 +358,8 @@ def _task_arguments(work: replies.TaskArgs, arguments: argparse.Namespace, conso
         args["history"] = arguments.history
     if arguments.artifact:
         args["artifacts"] = arguments.artifact
+        if getattr(arguments, "apply", False) and not console.as_json:  # The JSON names a folder that has them all.
+            args["apply"] = True
     for name in ("ref", "where", "warm", "fresh"):
         if value := getattr(arguments, name):
             args[name] = value

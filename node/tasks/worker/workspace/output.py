@@ -8,13 +8,17 @@ from __future__ import annotations
 import os
 import stat
 from collections import defaultdict
-from collections.abc import Callable, Collection, Container, Iterator, Sequence
-from contextlib import suppress
+from collections.abc import Callable, Collection, Container, Iterable, Iterator, Sequence
+from contextlib import ExitStack, suppress
 from pathlib import Path
+from typing import NamedTuple
 
 from node.base.git.bare import IDENTITY
 from node.base.messages.output import LINK_BYTES_MAX, LeftPath
-from node.base.system.files import inner_place, opened_folder, opened_inner
+from node.base.system.disk import Descriptor
+from node.base.system.files import by_folder, inner_place, opened_folder, opened_inner
+from node.base.system.open_at import open_file
+from node.tasks.state.artifact_archive import SMALL_FILE_BYTES
 from node.tasks.state.artifact_patterns import matcher
 from node.tasks.state.builds import BUILD_MARKS
 from node.tasks.state.left_output import folders_of, group_files, parents
@@ -118,6 +122,36 @@ def read_link(top: int, path: str) -> str:
     with inner_place(top, os.fsencode(path)) as (at, name):
         target = os.readlink(name, dir_fd=at)
     return os.fsdecode(target) if len(target) <= LINK_BYTES_MAX else "/"
+
+
+class SmallFile(NamedTuple):
+    """The content of a file, and its state after that was read."""
+
+    content: bytes
+    state: os.stat_result
+
+
+def read_small_files(top: int, paths: Iterable[bytes]) -> Iterator[tuple[bytes, SmallFile | None]]:
+    """Read files below an open folder; None stands for one that cannot be read, or is no small regular file."""
+    for group in by_folder(paths):
+        with ExitStack() as stack:
+            try:
+                at, _ = stack.enter_context(inner_place(top, group[0]))
+            except OSError:
+                yield from ((path, None) for path in group)
+                continue
+            for path in group:
+                yield path, _read_small_file(at, os.fsdecode(path.rpartition(b"/")[2]))
+
+
+def _read_small_file(at: int, name: str) -> SmallFile | None:
+    try:
+        with Descriptor(open_file(at, name)) as handle:
+            size_bytes = os.fstat(handle).st_size
+            content = os.read(handle, size_bytes) if size_bytes < SMALL_FILE_BYTES else b""
+            return SmallFile(content, os.fstat(handle)) if len(content) == size_bytes else None
+    except OSError:
+        return None
 
 
 def find_matches(tree: Path, patterns: Sequence[str], sent: Container[str], whole: Container[str] = ()) -> Found:

@@ -9,7 +9,7 @@ from collections.abc import Iterator
 from contextlib import ExitStack
 from dataclasses import dataclass
 from functools import partial
-from itertools import islice
+from itertools import groupby, islice
 from pathlib import Path
 from typing import IO
 
@@ -28,6 +28,7 @@ from node.base.messages.output import (
     OUTPUT_MESSAGES,
     PATH_BYTES_MAX,
     PIECES_MAX,
+    ArchiveChunk,
     DeletedOutput,
     FileChunk,
     FileMissing,
@@ -41,7 +42,8 @@ from node.base.peers.channels import Conversation, expected
 from node.base.pieces import LARGE_FILE_BYTES, cut, piece_id
 from node.base.system.files import inner_place, opened_folder
 from node.base.system.open_at import open_file
-from node.tasks.state.artifact_folder import ARTIFACTS, read_missing
+from node.tasks.state.artifact_archive import SMALL_FILE_BYTES, encode_entry
+from node.tasks.state.artifact_folder import ARTIFACTS, list_archived, read_missing
 from node.tasks.state.artifact_links import find_stray_links
 from node.tasks.state.artifact_patterns import from_top, matcher
 from node.tasks.state.context import TaskContext
@@ -53,7 +55,7 @@ from node.tasks.worker.place import is_persons_command
 from node.tasks.worker.uncollected import is_kept, tracked_files
 from node.tasks.worker.workspace.discard import place_of
 from node.tasks.worker.workspace.lifecycle import Workspaces
-from node.tasks.worker.workspace.output import find_matches, list_files, read_link
+from node.tasks.worker.workspace.output import find_matches, list_files, read_link, read_small_files
 from node.tasks.worker.workspace.stable_folder import workspace_name
 from node.tasks.worker.workspace.state import sent_paths
 from node.tasks.worker.workspace.unfetched import note_fetched
@@ -121,9 +123,8 @@ class FileSender:
             if deleted and name:
                 _refuse_later_versions(deleted, found)
             missing = await run_sync(self._find_withheld, task, name, patterns, found)
-            for path, (top, listed, is_newer) in sorted(found.items()):
-                if os.fsdecode(path) not in missing:
-                    await _send_file(conversation, top, path, listed, task, is_newer)
+            sent = {path: file for path, file in found.items() if os.fsdecode(path) not in missing}
+            await _send_found(conversation, task, sent)
             await _send_missing(conversation, missing)
             return FilesEnd(deleted=deleted)
 
@@ -131,10 +132,20 @@ class FileSender:
         """Send the matching copies, and name all that are missing."""
         folder, matches = self.context.folder_of(task.key), matcher(patterns)
         missing = await run_sync(read_missing, folder)
-        if found := await run_sync(list_files, folder / ARTIFACTS, lambda path, name: False):
+        archived = await run_sync(dict, list_archived(folder))
+        listed = await run_sync(
+            list_files, folder / ARTIFACTS, lambda path, name: False, set(map(os.fsdecode, archived))
+        )
+        if archived or listed:
+            entries = (
+                encode_entry(path, file.read(), file.is_executable)
+                for path, file in archived.items()
+                if matches(os.fsdecode(path))
+            )
+            await _send_archive(conversation, entries)
             with opened_folder(folder / ARTIFACTS) as top:
-                for path in sorted(filter(matches, found)):
-                    await _send_file(conversation, top, os.fsencode(path), found[path], task, False)
+                found = {os.fsencode(path): (top, listed[path], False) for path in filter(matches, listed)}
+                await _send_found(conversation, task, found)
         elif not (missing or (folder / ARTIFACTS).exists()):
             missing = {ALL: "gone"}
         await _send_missing(conversation, missing)
@@ -241,6 +252,48 @@ def _age_if_older_ms(file: os.stat_result, task: Task) -> int:
     return 0 if written_ms >= started_ms or is_placed else max(1, time.time_ns() // 1_000_000 - written_ms)
 
 
+async def _send_found(conversation: Conversation, task: Task, found: Found) -> None:
+    """Send the small files in the archive, and then each other file and link."""
+    small: Found = {}
+    others: Found = {}
+    for path, (top, listed, is_newer) in sorted(found.items()):
+        is_small = stat.S_ISREG(listed.st_mode) and listed.st_size < SMALL_FILE_BYTES
+        (small if is_small else others)[path] = top, listed, is_newer
+    if small:
+        await _send_archive(conversation, _read_entries(small, task))
+    for path, (top, listed, is_newer) in others.items():
+        await _send_file(conversation, top, path, listed, task, is_newer)
+
+
+def _read_entries(found: Found, task: Task) -> Iterator[bytes]:
+    for top, paths in groupby(found, lambda path: found[path][0]):
+        for path, file in read_small_files(top, paths):
+            _, listed, is_newer = found[path]
+            if file is None:
+                name = escaped_exactly(os.fsdecode(path))
+                raise Refused(f"{name} cannot be read, or a task is writing it", reason="moved")
+            was_written = file.state.st_mtime_ns != listed.st_mtime_ns
+            if not os.path.samestat(listed, file.state) or (task.final and was_written):
+                raise _changed(path)
+            is_program = bool(listed.st_mode & stat.S_IXUSR)
+            yield encode_entry(path, file.content, is_program, is_newer, _age_if_older_ms(listed, task))
+
+
+async def _send_archive(conversation: Conversation, entries: Iterator[bytes]) -> None:
+    def read_batch() -> bytes:
+        batch = bytearray()
+        while len(batch) < _BATCH * CHUNK_BYTES_MAX and (entry := next(entries, b"")):
+            batch += entry
+        return bytes(batch)
+
+    while batch := await run_sync(read_batch):
+        await conversation.send_bytes(ArchiveChunk, batch, CHUNK_BYTES_MAX)
+
+
+def _changed(path: bytes) -> Refused:
+    return Refused(f"a task is writing {escaped_exactly(os.fsdecode(path))}; try again after it", reason="moved")
+
+
 async def _send_file(
     conversation: Conversation, top: int, path: bytes, listed: os.stat_result, task: Task, is_newer: bool
 ) -> None:
@@ -248,7 +301,7 @@ async def _send_file(
         target = os.fsencode(read_link(top, os.fsdecode(path)))
         await conversation.send(FileStart(path, 0, False, is_newer, _age_if_older_ms(listed, task), target))
         return
-    changed = Refused(f"a task is writing {escaped_exactly(os.fsdecode(path))}; try again after it", reason="moved")
+    changed = _changed(path)
     with inner_place(top, path) as (at, name), os.fdopen(open_file(at, os.fsdecode(name)), "rb") as file:
         if not os.path.samestat(listed, os.fstat(file.fileno())):
             raise changed

@@ -169,7 +169,7 @@ REPLIES = {
     "memory": "NotebookChunk NotebookStart NotesReply",
     "messages": "CircuitAnswer CircuitRefused Copied Digests Have Keys Ranges RecordBatch Want WantKeys",
     "move": "Arrived Done Failed Location Note PackChunk Part Want",
-    "output": "FileChunk FileMissing FileStart FilesEnd HavePieces KnownPiece",
+    "output": "ArchiveChunk FileChunk FileMissing FileStart FilesEnd HavePieces KnownPiece",
     "packages": "PackageList",
     "phone": "PortState",
     "profile": "ProfileCopy",

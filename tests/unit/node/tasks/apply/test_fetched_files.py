@@ -11,7 +11,15 @@ import pytest
 import trio
 
 from mesh.base.errors import PeerFault, Usage
-from node.base.messages.output import OUTPUT_MESSAGES, FileChunk, FileMissing, FilesEnd, FileStart, KnownPiece
+from node.base.messages.output import (
+    OUTPUT_MESSAGES,
+    ArchiveChunk,
+    FileChunk,
+    FileMissing,
+    FilesEnd,
+    FileStart,
+    KnownPiece,
+)
 from node.base.messages.workspace import WorkspaceSpec
 from node.base.operations.caller import CallingAgent
 from node.hooks.gate.compiled import compile_rules
@@ -19,7 +27,8 @@ from node.tasks.agent.denials import compile_carried
 from node.tasks.requester import receive_files as receiving
 from node.tasks.requester.receive_files import Received, receive_artifacts, receive_files
 from node.tasks.result_handlers import EditGate, apply_artifacts
-from node.tasks.state.artifact_folder import read_missing
+from node.tasks.state.artifact_archive import encode_entry
+from node.tasks.state.artifact_folder import read_missing, unpack_artifacts
 from node.undo.store import list_copies
 from tests.support.fakes.desk import AGENT, SPEC, Desk, call, open_desk, refused
 from tests.support.fakes.recorded_calls import Project, texts
@@ -28,6 +37,11 @@ from tests.support.fakes.trees import write
 
 def file(path: str, *, is_newer: bool = False, age_ms: int = 0) -> list[object]:
     return [FileStart(path.encode(), 3, False, is_newer, age_ms), FileChunk(b"new")]
+
+
+def archive(*paths: str, content: bytes = b"new", is_newer: bool = False, age_ms: int = 0) -> list[ArchiveChunk]:
+    data = b"".join(encode_entry(path.encode(), content, False, is_newer, age_ms) for path in paths)
+    return [ArchiveChunk(data[:9]), ArchiveChunk(data[9:])]
 
 
 def link(path: str, target: str) -> FileStart:
@@ -62,12 +76,52 @@ async def test_a_worker_sends_only_the_files_that_were_asked_for_and_that_fit(tm
             [file("out/a")[0], FileChunk(b"more than announced")],
             [link("out/a", "b\0")],
             [FileMissing(b"out/a", "no such cause")],
+            archive("other"),
+            archive("out/../../key"),
+            archive("out/.git/config"),
+            archive("out/a", "out/a"),
+            archive("out/" + "a" * 5_000),
+            [*archive("out/a"), *file("out/a")],
+            [*archive("out/a", "out/b"), *file("out/c")],
+            [ArchiveChunk(archive("out/a")[0].data[:-1])],
+            [*archive("out/a"), ArchiveChunk(b"\0")],
         ):
             with pytest.raises(PeerFault):
                 await receive(*messages)
         desk.laptop.free_bytes = 0
-        with refused("disk_full"):
-            await receive(*file("out/a"))
+        for messages in (file("out/a"), archive("out/a")):
+            with refused("disk_full"):
+                await receive(*messages)
+
+
+async def test_an_archive_is_bounded_in_its_files_and_folders(tmp_path, monkeypatch):
+    monkeypatch.setattr("node.tasks.state.artifact_archive.FILES_MAX", 2)
+    monkeypatch.setattr("node.tasks.state.artifact_archive.NAMES_BYTES_MAX", 10_000)
+    monkeypatch.setattr("node.tasks.state.artifact_archive.SMALL_FILE_BYTES", 5)
+    async with open_desk(tmp_path) as desk:
+        task = await desk.add()
+        for chunks in (archive("a", "b", "c"), archive("a/" * 100 + "b"), archive("a", content=b"large")):
+            send(desk, *chunks)
+            with pytest.raises(PeerFault, match="archive"):
+                await receive_files(desk.context, task, ["."], desk.folder(task))
+
+
+async def test_artifacts_for_the_work_tree_stay_in_their_archive_until_their_folder_is_needed(tmp_path):
+    (top := tmp_path / "shop").mkdir()
+    async with open_desk(tmp_path) as desk:
+        task = await desk.add(spec={"artifacts": ("out",)})
+        desk.context.to_apply.add(task.key.task)
+        send(desk, *archive("out/a", "out/a/b"))
+        assert await receive_artifacts(desk.context, task) == "two of them have the same name on this disk"
+        send(desk, *archive("out/a", "out/b/c"), *file("out/d"), link("out/e", "a"))
+        assert await receive_artifacts(desk.context, task) == ""
+        stored = desk.folder(task) / "artifacts"
+        assert sorted(os.listdir(stored / "out")) == ["d", "e"]
+        write(stored, {"out/a": "ne"})  # A killed unpacking has left it.
+        await apply_artifacts(desk.tasks, call("apply", artifacts=["out"], cwd=str(top)), task)
+        unpack_artifacts(desk.folder(task))
+        for folder in (top, stored):
+            assert [(folder / "out" / name).read_text() for name in ("a", "b/c", "d", "e")] == 4 * ["new"]
 
 
 async def test_fetched_files_need_a_yes_where_they_may_do_harm_and_what_they_replace_is_saved(tmp_path):
@@ -84,6 +138,9 @@ async def test_fetched_files_need_a_yes_where_they_may_do_harm_and_what_they_rep
             (file("build/CMakeCache.txt"), "needs_yes"),
             (file("out", is_newer=True), "needs_yes"),
             (file("out", age_ms=3_600_000), "needs_yes"),
+            (archive("out", is_newer=True), "needs_yes"),
+            (archive("out", age_ms=3_600_000), "needs_yes"),
+            (archive("a", "link/a", "link/b"), "conflict"),
         ):
             send(desk, *messages)
             with refused(reason):

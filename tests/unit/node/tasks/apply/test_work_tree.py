@@ -3,11 +3,16 @@
 from __future__ import annotations
 
 import os
+import signal
+import subprocess
+import sys
 from pathlib import Path
 
 import pytest
 
-from node.tasks.apply.work_tree import FileChanged, WorkTree
+from node.tasks.apply.work_tree import FileChanged, NewFile, WorkTree, open_for_writing
+from tests.support.fakes.recorded_calls import texts
+from tests.support.fakes.trees import write
 
 
 @pytest.fixture
@@ -25,26 +30,75 @@ def test_a_file_is_replaced_only_in_its_recorded_state(tmp_path: Path, source: P
         assert tree.stamp(b"none") is None
         (tmp_path / "top" / "a").write_text("newer\n")
         for act in (
-            lambda: tree.put(b"a", source, seen),
+            lambda: tree.put({b"a": NewFile(source, seen)}),
             lambda: tree.remove(b"a", seen),
-            lambda: tree.put(b"a", source, None),
+            lambda: tree.put({b"a": NewFile(source, None)}),
         ):
             with pytest.raises(FileChanged):
                 act()
         assert (tmp_path / "top" / "a").read_text() == "newer\n"
-        tree.put(b"a", source, tree.stamp(b"a"))
+        tree.put({b"a": NewFile(source, tree.stamp(b"a"))})
         assert (tmp_path / "top" / "a").read_text() == "new\n"
     assert os.listdir(tmp_path / "top") == ["a"], "nothing half written is left"
+
+
+def test_the_files_before_a_changed_one_are_written_and_nothing_is_left_of_the_others(tmp_path: Path, source: Path):
+    write(tmp_path / "top", {"b": "mine"})
+    with WorkTree(tmp_path / "top") as tree, pytest.raises(FileChanged, match="b"):
+        tree.put(dict.fromkeys((b"a", b"b", b"c", b"d/e"), NewFile(source, None)))
+    assert texts(tmp_path / "top") == {"a": "new\n", "b": "mine"}
+
+
+def test_no_file_has_its_name_before_it_is_synced_and_its_folders_are_synced_after(tmp_path, source, monkeypatch):
+    synced = []
+    monkeypatch.setattr(os, "fsync", lambda fd: synced.append((os.fstat(fd).st_ino, (tmp_path / "top/a").exists())))
+    with WorkTree(tmp_path / "top") as tree:
+        tree.put(dict.fromkeys((b"a", b"d/e"), NewFile(source, None)))
+    inodes = [(tmp_path / "top" / path).stat().st_ino for path in ("a", "d/e", "", "d")]
+    assert synced == list(zip(inodes, (False, False, True, True), strict=True))
+
+
+KILLED = """
+import os, sys
+from pathlib import Path
+from node.tasks.apply.work_tree import NewFile, open_for_writing
+
+folder, real, calls = Path(sys.argv[1]), getattr(os, sys.argv[2]), []
+
+def die_at_second(*words, **named):
+    real(*words, **named)
+    calls.append(words)
+    if len(calls) == 2:
+        os.kill(os.getpid(), 9)
+
+setattr(os, sys.argv[2], die_at_second)
+paths = (b"a", b"d[1]/b", b"d[1]/c")
+with open_for_writing(folder / "top", paths, folder) as tree:
+    tree.put({path: NewFile(folder / "source", tree.stamp(path)) for path in paths})
+"""
+
+
+@pytest.mark.parametrize(("call", "named"), [("fchmod", []), ("link", ["a", "d[1]/b"])])
+def test_a_kill_leaves_only_whole_files_and_the_next_write_removes_the_temporary_ones(tmp_path, source, call, named):
+    write(top := tmp_path / "top", {"d[1]/c": "old\n"})
+    killed = subprocess.run([sys.executable, "-c", KILLED, tmp_path, call], check=False, timeout=60)
+    assert killed.returncode == -signal.SIGKILL
+    left = {path: text for path, text in texts(top).items() if ".hivemesh-" not in path}
+    assert left == dict.fromkeys(named, "new\n") | {"d[1]/c": "old\n"} != texts(top)
+    paths = (b"a", b"d[1]/b", b"d[1]/c")
+    with open_for_writing(top, paths, tmp_path) as tree:
+        tree.put({path: NewFile(source, tree.stamp(path)) for path in paths})
+    assert texts(top) == dict.fromkeys(("a", "d[1]/b", "d[1]/c"), "new\n")
 
 
 def test_new_files_get_the_permissions_of_their_directory(tmp_path: Path, source: Path):
     source.chmod(0o700)
     with WorkTree(tmp_path / "top") as tree:
-        tree.put(b"deep/er/run", source, None)
+        tree.put({b"deep/er/run": NewFile(source, None)})
         path = tmp_path / "top" / "deep" / "er" / "run"
         assert (path.stat().st_mode & 0o777, path.parent.stat().st_mode & 0o777) == (0o750, 0o750)
         source.chmod(0o600)
-        tree.put(b"deep/er/run", source, tree.stamp(b"deep/er/run"))
+        tree.put({b"deep/er/run": NewFile(source, tree.stamp(b"deep/er/run"))})
         assert path.stat().st_mode & 0o777 == 0o640, "it is no program any more"
         tree.remove(b"deep/er/run", tree.stamp(b"deep/er/run"))
         assert not list((tmp_path / "top").iterdir()), "folders that are empty without it go too"
@@ -55,7 +109,7 @@ def test_no_link_in_a_path_is_followed(tmp_path: Path, source: Path):
     (tmp_path / "top" / "link").symlink_to(tmp_path / "outside")
     with WorkTree(tmp_path / "top") as tree:
         with pytest.raises(OSError, match="link"):
-            tree.put(b"link/x", source, None)
+            tree.put({b"link/x": NewFile(source, None)})
         assert tree.stamp(b"link/x") is None
         assert tree.obstacle(b"link/x", ()) == b"link"
         assert tree.obstacle(b"link/x", {b"link"}) == b"", "where it goes first, it is in nobody's way"
@@ -73,7 +127,7 @@ def test_files_in_the_way_are_found(tmp_path: Path, source: Path):
         assert tree.obstacle(b"free/x", ()) == b""
         source.unlink()
         source.symlink_to("in/x")
-        tree.put(b"folder/link", source, None)
+        tree.put({b"folder/link": NewFile(source, None)})
     assert os.readlink(tmp_path / "top" / "folder" / "link") == "in/x"
 
 
@@ -90,16 +144,16 @@ def test_a_failed_write_names_the_file_and_not_its_temporary_copy(
     with WorkTree(tmp_path / "top") as tree:
         monkeypatch.setattr(os, "open", open_read_only)
         with pytest.raises(PermissionError) as caught:
-            tree.put(b"out/report.txt", source, None)
+            tree.put({b"out/report.txt": NewFile(source, None)})
     assert caught.value.filename == b"out/report.txt"
 
 
 def test_a_link_with_the_name_of_the_temporary_file_is_not_written_through(tmp_path: Path, source: Path):
     (tmp_path / "key").write_text("mine")
     with WorkTree(tmp_path / "top") as tree:
-        (tmp_path / "top" / os.fsdecode(tree.temporary)).symlink_to(tmp_path / "key")
+        (tmp_path / "top" / os.fsdecode(tree.temporary + b"-0")).symlink_to(tmp_path / "key")
         with pytest.raises(FileChanged):
-            tree.put(b"a", source, None)
+            tree.put({b"a": NewFile(source, None)})
     assert ((tmp_path / "key").read_text(), os.listdir(tmp_path / "top")) == ("mine", [])
 
 

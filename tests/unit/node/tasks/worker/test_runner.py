@@ -13,7 +13,7 @@ import trio
 import trio.testing
 
 from node.tasks.agent.given_login import LOGIN_FORMS
-from node.tasks.state.artifact_folder import ARTIFACTS, read_missing
+from node.tasks.state.artifact_folder import ARTIFACTS, read_missing, unpack_artifacts
 from node.tasks.worker import copy_artifacts, left_files
 from node.tasks.worker.uncollected import is_kept
 from node.undo.store import list_copies
@@ -144,7 +144,9 @@ async def test_a_folder_that_replaced_the_tasks_own_is_not_cleaned(worker: Worke
     assert files_in(worker.folder(task)) == WORK
 
 
-async def test_no_artifact_has_the_login_or_lies_behind_a_link(worker: Worker):
+@pytest.mark.parametrize("small_bytes", [0, 1_000], ids=["single", "archived"])
+async def test_no_artifact_has_the_login_or_lies_behind_a_link(worker: Worker, monkeypatch, small_bytes: int):
+    monkeypatch.setattr(copy_artifacts, "SMALL_FILE_BYTES", small_bytes)
     write(worker.top, {"private/key.bin": "key"})
 
     def command(folder: Path) -> None:
@@ -158,6 +160,7 @@ async def test_no_artifact_has_the_login_or_lies_behind_a_link(worker: Worker):
     worker.use_sandbox(SEATBELT)
     task = worker.task(artifacts=("**/*.bin",))
     await worker.run(task, command)
+    unpack_artifacts(worker.folder(task))
     assert files_in(worker.folder(task) / ARTIFACTS) == {"good.bin": "good"}
     assert (worker.folder(task) / "tree/leak.bin").exists(), "what does not come back stays"
     assert read_missing(worker.folder(task)) == {"leak.bin": "login", "link.bin": "link", "hard.bin": "hard_link"}
