@@ -1,16 +1,38 @@
-"""A change of any message changes the revision, since the codec drops a field that it does not know in silence."""
+"""A change of any message changes the revision, and what outlasts a revision keeps its bytes.
+
+The codec silently drops a field that it does not know, so nothing else would notice such a change.
+"""
 
 from __future__ import annotations
 
 import hashlib
+import os
 from dataclasses import dataclass, make_dataclass
 from typing import Annotated, Optional
 
 from mesh.base.codec import Count, Range, Size, added_later
+from mesh.join.forwarder import FORWARD_MESSAGES
+from mesh.link.messages import CIRCUIT_MESSAGES, MESSAGES
 from mesh.records.presence import REVISION
-from tests.support.message_shapes import enumerations, registries, shape, untagged
+from mesh.replica.rotate_key import ROTATION_MESSAGES
+from node.base.messages.hole_punch import PUNCH_MESSAGES
+from node.base.messages.inbox import Whole
+from node.base.messages.tasks import TASK_TAGS
+from node.base.messages.update import UPDATE_MESSAGES
+from tests.support.message_shapes import (
+    ROOT,
+    coded_without_tag,
+    enumerations,
+    fields_of,
+    name_of,
+    registries,
+    shape,
+    tagged,
+    untagged,
+    with_nested,
+)
 
-DIGESTS = {12: "dacb99755e9322f1"}
+DIGESTS = {12: "514684e512b72504"}
 """The digest of all message shapes at each ``REVISION``."""
 
 NEVER_SENT = (
@@ -33,6 +55,19 @@ NEVER_SENT = (
 )
 """Modules whose structs are only stored. Every other struct counts as a message."""
 
+OF_EVERY_RELEASE = {
+    **MESSAGES.tags,
+    **CIRCUIT_MESSAGES.tags,
+    **PUNCH_MESSAGES.tags,
+    **ROTATION_MESSAGES.tags,
+    **FORWARD_MESSAGES.tags,
+    **UPDATE_MESSAGES.tags,
+    64: TASK_TAGS[64],
+    68: TASK_TAGS[68],
+}
+"""The messages of a link itself, of joining and of ``FROZEN_PURPOSES``, and an offer with its refusal."""
+LASTING = ROOT / "tests/support/vectors/lasting_structs.txt"
+
 
 def messages_digest() -> str:
     shapes = {f"{tag} {shape(struct)}" for registry in registries() for tag, struct in registry.tags.items()}
@@ -44,9 +79,41 @@ def test_a_changed_message_has_a_new_revision():
     digest = messages_digest()
     assert DIGESTS.get(REVISION) == digest, (
         f"The messages are not those of revision {max(DIGESTS)}. Set REVISION to {max(DIGESTS) + 1} in "
-        f'mesh/records/presence.py, and add the line `{max(DIGESTS) + 1}: "{digest}",` to DIGESTS in this file.'
+        f'mesh/records/presence.py, and add `{max(DIGESTS) + 1}: "{digest}"` to DIGESTS in this file.'
     )
     assert max(DIGESTS) == REVISION
+
+
+def lasting_structs() -> set[type]:
+    """Return what is stored, signed or hashed, or read by a machine of another revision."""
+    without_tag = (untagged() | coded_without_tag()) - {Whole}  # That one has none because it travels in chunks.
+    return with_nested([*without_tag, *OF_EVERY_RELEASE.values()])
+
+
+def test_lasting_structs_keep_their_bytes():
+    tags = {struct: f" ({tag})" for tag, struct in OF_EVERY_RELEASE.items()}
+    present = {name_of(struct) + tags.get(struct, ""): fields_of(struct, name_of) for struct in lasting_structs()}
+    for line in LASTING.read_text().splitlines():
+        name, *recorded = line.split("; ")
+        fields = present.get(name)
+        advice = f"{name} outlasts a revision. If it was moved, or a migration converts it, edit {LASTING.name}."
+        assert fields is not None, advice
+        assert fields[: len(recorded)] == recorded, advice
+        assert all(field.endswith(" later") for field in fields[len(recorded) :]), f"{name}: append with added_later"
+    text = "".join("; ".join([name, *fields]) + "\n" for name, fields in sorted(present.items()))
+    if os.environ.get("HIVEMESH_VECTORS") == "write":
+        LASTING.write_text(text)
+    assert LASTING.read_text() == text, "Record the new fields: run this test with HIVEMESH_VECTORS=write."
+
+
+def test_other_messages_have_no_field_that_was_added_later():
+    found = [
+        f"{name_of(struct)}.{field}"
+        for struct in (tagged() | untagged()) - lasting_structs()
+        for field in fields_of(struct, name_of)
+        if field.endswith(" later")
+    ]
+    assert not found, "Only machines of one revision exchange these, so a plain default will do."
 
 
 def test_a_shape_has_nested_types_bounds_optionality_and_defaults():

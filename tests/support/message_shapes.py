@@ -2,16 +2,18 @@
 
 from __future__ import annotations
 
+import ast
 import dataclasses
 import functools
 import importlib
+import inspect
 import typing
 from collections.abc import Callable, Iterable, Iterator
 from pathlib import Path
 from types import ModuleType
 from typing import Annotated, Any
 
-from mesh.base.codec import Count, Range, Registry, Size
+from mesh.base.codec import Count, Range, Registry, Size, decode_or_none, decode_untrusted, encode
 
 ROOT = Path(__file__).parents[2]
 MESSAGES_PACKAGE = "node.base.messages"
@@ -109,12 +111,15 @@ def with_nested(structs: Iterable[type]) -> set[type]:
     return found
 
 
-def _is_struct(value: Any) -> bool:
-    """Tell a struct from other dataclasses: the codec can carry all its fields, and one of them has a bound."""
+def _can_carry(value: Any) -> bool:
     try:
-        return is_dataclass_type(value) and "(" in shape(value)
+        return is_dataclass_type(value) and bool(shape(value))
     except (TypeError, NameError, AttributeError, RecursionError):  # Hints may name what only mypy imports.
         return False
+
+
+def _has_bound(struct: type) -> bool:
+    return any(isinstance(part, Count | Range | Size) for hint in _hints(struct).values() for part in _parts(hint))
 
 
 def tagged() -> set[type]:
@@ -126,7 +131,8 @@ def tagged() -> set[type]:
 def untagged() -> set[type]:
     """Return all other structs: bodies of records, signed and stored data, and what travels in chunks."""
     classes = {value for module in modules() for value in vars(module).values() if is_dataclass_type(value)}
-    return with_nested(filter(_is_struct, classes)) - tagged()
+    bounded = filter(_has_bound, filter(_can_carry, classes))
+    return with_nested([*bounded, *coded_without_tag()]) - tagged()
 
 
 def enumerations() -> set[str]:
@@ -138,3 +144,26 @@ def enumerations() -> set[str]:
         for value in vars(module).values()
         if type(value) is tuple and value and all(isinstance(word, str) for word in value)
     }
+
+
+@functools.cache
+def coded_without_tag() -> set[type]:
+    """Return the structs that the source encodes or decodes by themselves, as all stored, signed or hashed ones are."""
+    return {value for module in modules() for value in _coded_in(module) if _can_carry(value)}
+
+
+def _coded_in(module: ModuleType) -> Iterator[Any]:
+    names = vars(module)
+    decoders = {name for name, value in names.items() if value is decode_untrusted or value is decode_or_none}
+    if not decoders and names.get("encode") is not encode:
+        return
+    for call in ast.walk(ast.parse(inspect.getsource(module))):
+        if not (isinstance(call, ast.Call) and isinstance(call.func, ast.Name) and call.args):
+            continue
+        first = call.args[0]
+        if call.func.id == "encode" and isinstance(first, ast.Call):
+            yield names.get(ast.unparse(first.func))
+        elif call.func.id in decoders and ast.unparse(first) in names:
+            yield names[ast.unparse(first)]
+        elif call.func.id in decoders:  # A variable holds the class, so it may be any that the module names.
+            yield from (value for value in names.values() if _can_carry(value) and _has_bound(value))

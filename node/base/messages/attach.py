@@ -11,7 +11,7 @@ from __future__ import annotations
 from dataclasses import dataclass
 from typing import Annotated
 
-from mesh.base.codec import Range, Registry, Size, added_later
+from mesh.base.codec import Range, Registry, Size
 from node.base.system.late_keys import KEYS_BYTES_MAX
 
 CELLS_MAX = 1000
@@ -46,7 +46,7 @@ class Enter:
     truecolor: bool
     mark: _Number = 0
     alternate: bool = False
-    clipboard: bool = added_later(False)
+    clipboard: bool = False
 
 
 @dataclass(frozen=True, slots=True)
@@ -97,7 +97,7 @@ class Keys:
     drops: _Number
     data: Annotated[bytes, Size(1, KEYS_BYTES_MAX)]
     typed: bool
-    extended: Annotated[bytes, Size(0, 16)] = added_later(b"")
+    extended: Annotated[bytes, Size(0, 16)] = b""
 
 
 @dataclass(frozen=True, slots=True)

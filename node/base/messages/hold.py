@@ -102,7 +102,7 @@ class Waiting:
     tasks: Annotated[int, Range(0, 1 << 32)]
     freed: Annotated[int, Range(0, 1 << 32)]
     resumed: bool = False
-    refused: Annotated[str, Size(0, 512)] = added_later("")
+    refused: Annotated[str, Size(0, 512)] = ""
 
 
 @dataclass(frozen=True, slots=True)
@@ -116,7 +116,7 @@ class EndCommands:
 
     target: Annotated[str, Size(1, TARGET_BYTES_MAX)]
     only_list: bool = False
-    background: Pid | None = added_later(None)
+    background: Pid | None = None
 
     @property
     def ends_nothing(self) -> bool:

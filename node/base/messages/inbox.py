@@ -231,7 +231,7 @@ class Whole:
     what: Annotated[str, Size(0, WHOLE_BYTES_MAX)]
     command: Annotated[str, Size(0, WHOLE_BYTES_MAX)]
     digest: Id32
-    asked: QuestionSpans = added_later(())
+    asked: QuestionSpans = ()
 
 
 @dataclass(frozen=True, slots=True)

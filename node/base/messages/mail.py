@@ -10,7 +10,7 @@ from __future__ import annotations
 from dataclasses import dataclass
 from typing import Annotated
 
-from mesh.base.codec import Count, Malformed, Range, Registry, Size, added_later
+from mesh.base.codec import Count, Malformed, Range, Registry, Size
 
 NO_MAIL = "no mail here"
 """Reason with which a machine that never had mail closes a request, without loading the code for it."""
@@ -52,7 +52,7 @@ class Party:
     task: Name
     role: Name
     project: Name
-    repository: Name = added_later("")
+    repository: Name = ""
 
 
 @dataclass(frozen=True, slots=True)
@@ -63,7 +63,7 @@ class Address:
     project: Name
     session: Name
     node: OptionalId
-    repository: Name = added_later("")
+    repository: Name = ""
 
 
 @dataclass(frozen=True, slots=True)

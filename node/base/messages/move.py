@@ -14,7 +14,7 @@ from __future__ import annotations
 from dataclasses import dataclass
 from typing import Annotated
 
-from mesh.base.codec import Count, Id16, Registry, Size, added_later
+from mesh.base.codec import Count, Id16, Registry, Size
 from node.base.messages.agent_config import CarriedRules
 from node.base.messages.agents import LoginName
 from node.base.messages.terminals import CommitId, GitName, Name, PathBytes, SessionId, Text
@@ -51,7 +51,7 @@ class Location:
     session: SessionId
     holder: Machine
     home: Machine
-    login: LoginName = added_later("")
+    login: LoginName = ""
 
 
 @dataclass(frozen=True, slots=True)
@@ -74,7 +74,7 @@ class Expect:
     name: Name = ""
     yes: bool = False
     yes_executes: bool = False
-    login: LoginName = added_later("")
+    login: LoginName = ""
 
 
 @dataclass(frozen=True, slots=True)
@@ -94,7 +94,7 @@ class Release:
     fork: bool = False
     name: Name = ""
     yes: bool = False
-    abandon: bool | None = added_later(None)
+    abandon: bool = False
 
 
 @dataclass(frozen=True, slots=True)
@@ -114,7 +114,7 @@ class Tree:
     branch: GitName
     folder: PathBytes
     refs: PackEnd
-    identity: Annotated[str, Size(0, 64)] = added_later("")
+    identity: Annotated[str, Size(0, 64)] = ""
 
 
 @dataclass(frozen=True, slots=True)
@@ -134,8 +134,8 @@ class Offer:
     project: Name
     name: Name
     tree: Tree | None
-    login: LoginName = added_later("")
-    rules: CarriedRules = added_later(())
+    login: LoginName = ""
+    rules: CarriedRules = ()
 
 
 @dataclass(frozen=True, slots=True)

@@ -126,9 +126,9 @@ class WantFiles:
     task: Id16
     attempt: Annotated[int, Range(1, 100)]
     patterns: Annotated[tuple[Annotated[bytes, Size(1, PATH_BYTES_MAX)], ...], Count(ARTIFACTS_MAX)]
-    while_running: bool = added_later(False)
-    are_written: bool = added_later(False)
-    of_result: bool = added_later(False)
+    while_running: bool = False
+    are_written: bool = False
+    of_result: bool = False
 
 
 @dataclass(frozen=True, slots=True)
@@ -144,8 +144,8 @@ class FileStart:
     size_bytes: _Number
     is_executable: bool
     is_newer: bool
-    age_ms: _Number = added_later(0)
-    link: Annotated[bytes, Size(0, LINK_BYTES_MAX)] = added_later(b"")
+    age_ms: _Number = 0
+    link: Annotated[bytes, Size(0, LINK_BYTES_MAX)] = b""
 
 
 @dataclass(frozen=True, slots=True)
@@ -189,7 +189,7 @@ class FilesEnd:
     """Last reply. With a fault, no file counts."""
 
     fault: Annotated[str, Size(0, 400)] = ""
-    deleted: DeletedOutput | None = added_later(None)
+    deleted: DeletedOutput | None = None
 
 
 @dataclass(frozen=True, slots=True)

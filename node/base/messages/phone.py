@@ -5,7 +5,7 @@ from __future__ import annotations
 from dataclasses import dataclass
 from typing import Annotated
 
-from mesh.base.codec import Range, Registry, Size, added_later
+from mesh.base.codec import Range, Registry, Size
 
 PHONES, CHALLENGE, PROBE = "phones", "challenge", "probe"
 """Uses of a port. A probe opens none, and only asks whether the relay would forward."""
@@ -29,7 +29,7 @@ class PortState:
 
     port: Annotated[int, Range(0, 65_535)]
     refusal: Annotated[str, Size(0, 16)]
-    outsiders_host: Annotated[str, Size(0, 253)] = added_later("")
+    outsiders_host: Annotated[str, Size(0, 253)] = ""
 
 
 @dataclass(frozen=True, slots=True)

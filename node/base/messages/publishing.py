@@ -13,7 +13,7 @@ from __future__ import annotations
 from dataclasses import asdict, dataclass
 from typing import Annotated, cast
 
-from mesh.base.codec import Count, Id16, Range, Registry, Signature, Size, added_later
+from mesh.base.codec import Count, Id16, Range, Registry, Signature, Size
 from mesh.base.names import GRANT_ID_BYTES, PROJECT_BYTES_MAX
 from node.base import replies
 from query.access.messages import EXPIRES_S_MAX, GRANTS_MAX
@@ -37,9 +37,9 @@ class PublishRequest:
 
     project: Annotated[str, Size(1, PROJECT_BYTES_MAX)]
     action: Annotated[str, Size(1, 16)]
-    host: Annotated[str, Size(0, 256)] = added_later("")
-    port: Annotated[int, Range(0, 65_535)] = added_later(0)
-    is_ordered: bool = added_later(False)
+    host: Annotated[str, Size(0, 256)] = ""
+    port: Annotated[int, Range(0, 65_535)] = 0
+    is_ordered: bool = False
 
 
 @dataclass(frozen=True, slots=True)

@@ -5,7 +5,7 @@ from __future__ import annotations
 from dataclasses import dataclass
 from typing import Annotated
 
-from mesh.base.codec import Range, Registry, Size, added_later
+from mesh.base.codec import Range, Registry, Size
 from node.base.messages.sessions import TIME_MS_MAX, TurnPart
 from node.base.messages.sync import OfferChunk
 
@@ -43,7 +43,7 @@ class LeftOut:
     """
 
     count: Annotated[int, Range(0, 1 << 40)]
-    hooks_only: bool = added_later(False)
+    hooks_only: bool = False
 
 
 @dataclass(frozen=True, slots=True)

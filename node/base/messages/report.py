@@ -5,7 +5,7 @@ from __future__ import annotations
 from dataclasses import dataclass
 from typing import Annotated
 
-from mesh.base.codec import Count, Range, Registry, Size, added_later
+from mesh.base.codec import Count, Range, Registry, Size
 
 SAID_BYTES_MAX = 240
 """Bytes of the end of a message that lists show."""
@@ -78,10 +78,10 @@ class ReportItem:
     cost_micro: Number | None = None
     of_worker: bool = False
     can_apply: bool = False
-    job: Text = added_later("")
-    ran_on: Text = added_later("")
-    said: Annotated[str, Size(0, SAID_BYTES_MAX)] = added_later("")
-    asks: bool = added_later(False)
+    job: Text = ""
+    ran_on: Text = ""
+    said: Annotated[str, Size(0, SAID_BYTES_MAX)] = ""
+    asks: bool = False
 
 
 @dataclass(frozen=True, slots=True)

@@ -5,7 +5,7 @@ from __future__ import annotations
 from dataclasses import dataclass
 from typing import Annotated
 
-from mesh.base.codec import Count, Range, Registry, Size, added_later
+from mesh.base.codec import Count, Range, Registry, Size
 
 TEXT_BYTES_MAX = 8_000
 """Bytes of a message, and of all that one hook hands over, because agents cut longer output; a longer message is
@@ -38,11 +38,11 @@ class Say:
     agent: Annotated[str, Size(1, 16)]
     session: Annotated[str, Size(1, 64)]
     text: Annotated[str, Size(1, TEXT_BYTES_MAX)]
-    typed: bool = added_later(False)
-    phone: Annotated[str, Size(0, 16)] = added_later("")
-    full_control: bool = added_later(False)
-    after_turn: bool = added_later(False)
-    message: Annotated[str, Size(0, CHOSEN_ID_CHARS)] = added_later("")
+    typed: bool = False
+    phone: Annotated[str, Size(0, 16)] = ""
+    full_control: bool = False
+    after_turn: bool = False
+    message: Annotated[str, Size(0, CHOSEN_ID_CHARS)] = ""
 
 
 @dataclass(frozen=True, slots=True)
@@ -56,9 +56,9 @@ class ListQueued:
     """
 
     session: Annotated[str, Size(0, 64)]
-    message: Annotated[str, Size(0, 16)] = added_later("")
-    draft: Say | None = added_later(None)
-    unread: bool = added_later(False)
+    message: Annotated[str, Size(0, 16)] = ""
+    draft: Say | None = None
+    unread: bool = False
 
 
 @dataclass(frozen=True, slots=True)
@@ -91,8 +91,8 @@ class MessageState:
     at_ms: Annotated[int, Range(0, (1 << 47) - 1)]
     state: Annotated[str, Size(1, 16)]
     reason: Annotated[str, Size(0, REASON_BYTES_MAX)]
-    way: Annotated[str, Size(0, 16)] = added_later("")
-    steers: bool = added_later(False)
+    way: Annotated[str, Size(0, 16)] = ""
+    steers: bool = False
 
 
 @dataclass(frozen=True, slots=True)
@@ -108,7 +108,7 @@ class SayRefused:
 
     reason: Annotated[str, Size(1, 32)]
     message: Annotated[str, Size(0, REASON_BYTES_MAX)]
-    hint: Annotated[str, Size(0, REASON_BYTES_MAX)] = added_later("")
+    hint: Annotated[str, Size(0, REASON_BYTES_MAX)] = ""
 
 
 SAY_MESSAGES = Registry({110: Say, 111: ListQueued, 112: DropQueued, 113: MessageStates, 114: SayRefused})

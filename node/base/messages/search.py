@@ -5,7 +5,7 @@ from __future__ import annotations
 from dataclasses import dataclass
 from typing import Annotated
 
-from mesh.base.codec import Count, Range, Registry, Size, added_later
+from mesh.base.codec import Count, Range, Registry, Size
 from node.base.messages.sessions import TIME_MS_MAX, KnownSession
 
 QUERY_BYTES_MAX = 1_024
@@ -44,9 +44,9 @@ class AskSearch:
     project: Annotated[str, Size(0, 256)] | None
     since_ms: _Time
     until_ms: _Time
-    terms: Annotated[tuple[Annotated[str, Size(1, 64)], ...], _TERMS] = added_later(())
-    within_ms: _Time = added_later(TIME_MS_MAX)
-    repository: Annotated[str, Size(0, 64)] = added_later("")
+    terms: Annotated[tuple[Annotated[str, Size(1, 64)], ...], _TERMS] = ()
+    within_ms: _Time = TIME_MS_MAX
+    repository: Annotated[str, Size(0, 64)] = ""
 
 
 @dataclass(frozen=True, slots=True)
@@ -62,8 +62,8 @@ class Hit:
     at_ms: _Time
     by_person: bool
     snippet: Annotated[str, Size(0, SNIPPET_BYTES_MAX)]
-    counts: Counts = added_later(Counts())
-    rewound: bool = added_later(False)
+    counts: Counts = Counts()
+    rewound: bool = False
 
 
 @dataclass(frozen=True, slots=True)
@@ -79,7 +79,7 @@ class SearchEnd:
     stopped_ms: _Time | None
     unreadable: Annotated[int, Range(0, 1 << 32)]
     loading: bool
-    totals: Counts = added_later(Counts())
+    totals: Counts = Counts()
 
 
 SEARCH_MESSAGES = Registry({392: AskSearch, 393: Hit, 394: SearchEnd})

@@ -5,7 +5,7 @@ from __future__ import annotations
 from dataclasses import dataclass
 from typing import Annotated
 
-from mesh.base.codec import Count, Range, Registry, Size, added_later
+from mesh.base.codec import Count, Range, Registry, Size
 
 EVENTS_MAX = 20
 """Recent events that ``session show`` lists; older ones are left out."""
@@ -88,7 +88,7 @@ class AskTurns:
     session: _Session
     subagent: Annotated[str, Size(0, NAME_BYTES_MAX)]
     count: Annotated[int, Range(1, PARTS_MAX)]
-    output_of: Annotated[str, Size(0, NAME_BYTES_MAX)] = added_later("")
+    output_of: Annotated[str, Size(0, NAME_BYTES_MAX)] = ""
 
 
 @dataclass(frozen=True, slots=True)
@@ -128,9 +128,9 @@ class TurnPart:
     result: Annotated[str, Size(0, RESULT_BYTES_MAX)] | None = None
     ok: bool | None = None
     agent: Annotated[str, Size(0, NAME_BYTES_MAX)] | None = None
-    outcome: Annotated[str, Size(1, 16)] | None = added_later(None)
-    rewound: bool = added_later(False)
-    output_id: Annotated[str, Size(1, NAME_BYTES_MAX)] | None = added_later(None)
+    outcome: Annotated[str, Size(1, 16)] | None = None
+    rewound: bool = False
+    output_id: Annotated[str, Size(1, NAME_BYTES_MAX)] | None = None
 
 
 @dataclass(frozen=True, slots=True)
@@ -191,7 +191,7 @@ class KnownSession:
     project: Annotated[str, Size(0, 64)] | None
     title: Annotated[str, Size(0, 120)] | None
     last_ms: _Time
-    repository: Annotated[str, Size(0, 64)] = added_later("")
+    repository: Annotated[str, Size(0, 64)] = ""
 
 
 SessionRequest = AskRecent | AskTurns | AskState | AskDiff | AskKnown

@@ -8,7 +8,7 @@ from __future__ import annotations
 from dataclasses import dataclass
 from typing import Annotated
 
-from mesh.base.codec import Count, Range, Registry, Size, added_later
+from mesh.base.codec import Count, Range, Registry, Size
 
 SHARES_MAX = 128
 """Shares of one person; a further one is refused."""
@@ -59,7 +59,7 @@ class AskIndex:
     project: Annotated[str, Size(1, 64)]
     question: Annotated[str, Size(1, 8_192)]
     limit: Annotated[int, Range(1, 20)]
-    also: Annotated[tuple[Annotated[str, Size(1, 1_024)], ...], Count(3)] = added_later(())
+    also: Annotated[tuple[Annotated[str, Size(1, 1_024)], ...], Count(3)] = ()
 
 
 @dataclass(frozen=True, slots=True)

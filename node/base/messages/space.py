@@ -5,7 +5,7 @@ from __future__ import annotations
 from dataclasses import dataclass
 from typing import Annotated
 
-from mesh.base.codec import Count, Id16, Range, Registry, Size, added_later
+from mesh.base.codec import Count, Id16, Range, Registry, Size
 
 CHOSEN_MAX = 64
 """Kinds and ids of one ``self disk --free``; more are refused."""
@@ -54,7 +54,7 @@ class DeleteFile:
     project: _Text
     name: Annotated[bytes, Size(1, PATH_BYTES_MAX)]
     is_confirmed: bool
-    identity: _Text = added_later("")
+    identity: _Text = ""
 
 
 @dataclass(frozen=True, slots=True)

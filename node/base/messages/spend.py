@@ -8,7 +8,7 @@ from __future__ import annotations
 from dataclasses import dataclass
 from typing import Annotated
 
-from mesh.base.codec import Count, Range, Registry, Size, added_later
+from mesh.base.codec import Count, Range, Registry, Size
 
 AMOUNT_MAX = 1 << 40
 """Millionths of a dollar, and tokens, of one entry; more counts as this."""
@@ -44,7 +44,7 @@ class Entry:
     micro: _Amount
     tokens: _Amount
     unpriced: bool
-    high: _Amount = added_later(0)
+    high: _Amount = 0
 
 
 @dataclass(frozen=True, slots=True)

@@ -139,7 +139,7 @@ class WantStepFiles:
         of_agent: The request is for the configuration of any task's agent, which comes first.
     """
 
-    of_agent: bool = added_later(False)
+    of_agent: bool = False
 
 
 @dataclass(frozen=True, slots=True)

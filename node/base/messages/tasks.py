@@ -103,7 +103,7 @@ VALUES_BYTES_MAX = 48 * 1024
 KIND_RUN = 1
 KIND_AGENT = 2
 KIND_INPUT = 3
-"""Command whose standard input the requester sends while it runs. Versions that cannot do this refuse the kind."""
+"""Command whose standard input the requester sends while it runs."""
 KIND_TTY = 4
 """Command that runs on a pseudo-terminal, whose keys the requester sends."""
 KIND_TERMINAL = 5
@@ -306,7 +306,7 @@ class Cancel:
 
     task: Id
     attempt: Attempt
-    forget: bool = added_later(False)
+    forget: bool = False
 
 
 @dataclass(frozen=True, slots=True)
@@ -458,8 +458,8 @@ class Output:
     offset: Offset
     stream: Annotated[int, Range(1, 2)]
     data: Annotated[bytes, Size(1, OUTPUT_BYTES_MAX)]
-    install_bytes: Annotated[int, Range(0, OUTPUT_BYTES_MAX)] = added_later(0)
-    notice_bytes: Annotated[int, Range(0, OUTPUT_BYTES_MAX)] = added_later(0)
+    install_bytes: Annotated[int, Range(0, OUTPUT_BYTES_MAX)] = 0
+    notice_bytes: Annotated[int, Range(0, OUTPUT_BYTES_MAX)] = 0
 
 
 @dataclass(frozen=True, slots=True)
@@ -492,7 +492,7 @@ class Answered:
     taken: bool
     reason: Word
     detail: Sentence
-    note: Sentence = added_later("")
+    note: Sentence = ""
 
 
 @dataclass(frozen=True, slots=True)
@@ -560,12 +560,12 @@ class AskCapacity:
     timeout_s: Annotated[int, Range(1, TIMEOUT_S_MAX)]
     project: Annotated[str, Size(0, 64)] = ""
     agent: Word = ""
-    by_agent: bool = added_later(False)
-    step: StepSpec | None = added_later(None)
-    cluster: Word = added_later("")
-    login: LoginName = added_later("")
-    access: Access = added_later(DEFAULT_ACCESS)
-    has_chosen_timeout: bool = added_later(False)
+    by_agent: bool = False
+    step: StepSpec | None = None
+    cluster: Word = ""
+    login: LoginName = ""
+    access: Access = DEFAULT_ACCESS
+    has_chosen_timeout: bool = False
 
 
 ONLY_LOOK = AskCapacity(KIND_RUN, None, 1)
@@ -621,23 +621,23 @@ class Capacity:
     slots: Annotated[int, Range(0, 10_000)] = 0
     busy: Annotated[int, Range(0, 10_000)] = 0
     waiting: Annotated[int, Range(0, QUEUE_MAX)] = 0
-    braked: Sentence = added_later("")
-    processors: Annotated[int, Range(0, 65_535)] = added_later(0)
-    idle_pct: Annotated[int, Range(0, 6_553_500)] = added_later(0)
-    free_mb: Annotated[int, Range(0, 1 << 32)] | None = added_later(None)
-    quota_pct: Annotated[int, Range(0, 100)] | None = added_later(None)
-    has_mirror: bool = added_later(False)
-    has_setup: bool = added_later(False)
-    platform: Word = added_later("")
-    has_sandbox: bool = added_later(False)
-    brake: Word = added_later("")
-    network: Word = added_later("")
-    has_auto_setup: bool = added_later(False)
-    has_carry: bool = added_later(False)
-    refusal: Word = added_later("")
-    disk_free_mb: Annotated[int, Range(0, 1 << 50)] | None = added_later(None)
-    allows_others: bool = added_later(False)
-    cards: Annotated[tuple[CardUse, ...], Count(CARDS_MAX)] = added_later(())
+    braked: Sentence = ""
+    processors: Annotated[int, Range(0, 65_535)] = 0
+    idle_pct: Annotated[int, Range(0, 6_553_500)] = 0
+    free_mb: Annotated[int, Range(0, 1 << 32)] | None = None
+    quota_pct: Annotated[int, Range(0, 100)] | None = None
+    has_mirror: bool = False
+    has_setup: bool = False
+    platform: Word = ""
+    has_sandbox: bool = False
+    brake: Word = ""
+    network: Word = ""
+    has_auto_setup: bool = False
+    has_carry: bool = False
+    refusal: Word = ""
+    disk_free_mb: Annotated[int, Range(0, 1 << 50)] | None = None
+    allows_others: bool = False
+    cards: Annotated[tuple[CardUse, ...], Count(CARDS_MAX)] = ()
 
 
 @dataclass(frozen=True, slots=True)
@@ -647,7 +647,7 @@ class Lend:
     task: Id
     attempt: Attempt
     names: Annotated[tuple[VariableName, ...], Count(VARIABLES_MAX)]
-    as_me: bool = added_later(False)
+    as_me: bool = False
 
 
 @dataclass(frozen=True, slots=True)

@@ -108,8 +108,8 @@ class OrderDone:
     """
 
     kept: Text = ""
-    copy: Annotated[str, Size(0, 64)] = added_later("")
-    files: Annotated[tuple[Text, ...], Count(SET_ASIDE_NAMES_MAX)] = added_later(())
+    copy: Annotated[str, Size(0, 64)] = ""
+    files: Annotated[tuple[Text, ...], Count(SET_ASIDE_NAMES_MAX)] = ()
 
 
 @dataclass(frozen=True, slots=True)

@@ -19,7 +19,7 @@ from __future__ import annotations
 from dataclasses import dataclass
 from typing import Annotated
 
-from mesh.base.codec import Count, Range, Size, added_later
+from mesh.base.codec import Count, Range, Size
 
 PACK_CHUNK_BYTES_MAX = 56 * 1024
 """Bytes of a git pack sent in one message."""
@@ -51,9 +51,9 @@ class WantPack:
     """
 
     known: Annotated[tuple[Annotated[bytes, Size(20, 32)], ...], Count(KNOWN_COMMITS_MAX)] = ()
-    kept_bytes: Annotated[int, Range(0, PACK_BYTES_MAX)] = added_later(0)
-    kept_hash: Annotated[bytes, Size(0, 32)] = added_later(b"")
-    of_extra_files: bool = added_later(False)
+    kept_bytes: Annotated[int, Range(0, PACK_BYTES_MAX)] = 0
+    kept_hash: Annotated[bytes, Size(0, 32)] = b""
+    of_extra_files: bool = False
 
 
 @dataclass(frozen=True, slots=True)
@@ -66,8 +66,8 @@ class PackChunk:
     """
 
     data: Annotated[bytes, Size(1, PACK_CHUNK_BYTES_MAX)]
-    resumes: bool = added_later(False)
-    is_edit: bool = added_later(False)
+    resumes: bool = False
+    is_edit: bool = False
 
 
 REFS_MAX = 20

@@ -550,9 +550,7 @@ class Placement:
         return Candidate(member.node, member.unique_name, capacity, why_not, is_silent)
 
     def _why_not_offered(self, member: Member, request: AskCapacity) -> str:
-        """Return why this machine would keep the task back, as it does under a hold from a machine that is too old to
-        hold.
-        """
+        """Return why this machine would keep the task back, as it does under a hold that the worker lacks."""
         context, agent = self._context, AgentSpec(request.agent, "-") if request.agent else None
         spec = TaskSpec(request.kind, (), request.project, request.repository, None, request.timeout_s, agent=agent)
         planned = Task(Key(REQUESTED, context.me, TaskId(bytes(16)), 1), member.node, spec, "queued", context.now_ms())

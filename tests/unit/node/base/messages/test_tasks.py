@@ -17,18 +17,16 @@ from node.base.messages.tasks import (
     TASK_TAGS,
     Answer,
     AnswerBody,
-    Cancel,
     Follow,
     Hop,
     Offer,
     OfferBody,
-    Output,
     OutputGap,
     TaskReport,
     TaskSpec,
     WaitingBody,
 )
-from node.base.messages.transfer import PackEnd, WantPack
+from node.base.messages.transfer import PackEnd
 from node.base.peers.purposes import PURPOSE_ANSWER
 from tests.support.fakes.channels import TASK_PURPOSES
 
@@ -36,7 +34,7 @@ SPEC = TaskSpec(1, (b"make", b"test"), "shop", b"r" * 16, "ab" * 20, 600)
 BODY = OfferBody(b"t" * 16, 1, b"q" * 16, b"w" * 16, SPEC, 1_700_000_000_000, 1_700_000_600_000)
 
 
-def test_bytes_on_the_wire_never_change():
+def test_the_signed_bytes_of_an_offer_never_change():
     assert encode(BODY).hex() == (
         "8750747474747474747474747474747474740150717171717171717171717171717171715077777777777777777777777777777777"
         "8c01824"
@@ -45,9 +43,6 @@ def test_bytes_on_the_wire_never_change():
         "782861626162616261626162616261626162616261626162616261626162616261626162616261626162"
         "190258804000f680401b0000018bcfe568001b0000018bcfee8fc0"
     )
-    assert TASK_MESSAGES.encode(Cancel(b"t" * 16, 2)).hex() == "831842" + "50" + "74" * 16 + "02"
-    assert TASK_MESSAGES.encode(Output(5, 1, b"hi")).hex() == "84184905014268" + "69"
-    assert TASK_MESSAGES.encode(WantPack()).hex() == "82184680"
 
 
 def test_numbers_are_fixed():
