@@ -21,7 +21,7 @@ from node.base.messages.ignored import IgnoredFiles
 from node.base.messages.output import LeftOutput
 from node.base.messages.tasks import AnswerRecords
 from node.tasks.requester.files.clone_answer import CloneAnswer, Machines, decode_answer, encode_answer
-from node.tasks.requester.files.merge_answers import with_noes
+from node.tasks.requester.files.merge_answers import merge_refusals
 from node.tasks.state import clone_tables
 from node.tasks.state.store import DETAILS_BYTES_MAX, encode_optional, encode_rows
 from node.tasks.state.task import AnyMachine, NotSentRows
@@ -64,7 +64,7 @@ def _split_agreed_setups(connection: Connection) -> None:
     for clone, parts in clones.items():
         # Going back from 0.10.0 to an earlier release has left the rows of both.
         answers = [*map(_from_earlier_answer, parts["answer"]), from_earlier_rows(parts)]
-        clone_tables.put_answer(connection, clone, encode_answer(reduce(with_noes, answers)))
+        clone_tables.put_answer(connection, clone, encode_answer(reduce(merge_refusals, answers)))
 
 
 def _from_earlier_answer(text: bytes) -> CloneAnswer:

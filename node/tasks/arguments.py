@@ -16,7 +16,7 @@ from node.base.messages.terminals import CELLS_MAX
 from node.base.operations.call import Call
 from node.base.operations.questions import answers_of
 from node.tasks.requester.attached_runs import waiting_agent
-from node.tasks.requester.files.tree_consent import check_strangers
+from node.tasks.requester.files.tree_consent import confirm_other_owners
 from node.tasks.requester.placement import REQUIREMENTS_MAX
 from node.tasks.requester.request import RunRequest
 from node.tasks.requester.validate import checked_ports
@@ -117,7 +117,7 @@ def check_owners(call: Call, workers: list[Member], agent: AgentSpec | None = No
     """
     cwd, names_files = folder_of_call(call), bool(call.args.get("with"))
     sends_files = call.flag("tree") or (agent is not None and names_files)
-    if not sends_files or cwd is None or call.flag("yes") or all(one.mine for one in workers):
+    if not sends_files or cwd is None or call.flag("yes") or all(worker.mine for worker in workers):
         return
     if names_files or any((folder / ".git").exists() for folder in (cwd, *cwd.parents)):
-        check_strangers(workers, answers_of(call), "to confirm, add --yes; to send no files, add --no-tree")
+        confirm_other_owners(workers, answers_of(call), "to confirm, add --yes; to send no files, add --no-tree")

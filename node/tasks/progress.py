@@ -78,10 +78,10 @@ class ProgressReporter:
             await call.event(
                 {
                     "kind": "untracked",
-                    "files": [{"path": one.path, "bytes": one.size_bytes} for one in new[:UNTRACKED_SHOWN_MAX]],
+                    "files": [{"path": file.path, "bytes": file.size_bytes} for file in new[:UNTRACKED_SHOWN_MAX]],
                     "more": max(0, len(new) - UNTRACKED_SHOWN_MAX),
                     "count": len(begun.untracked),
-                    "bytes": sum(one.size_bytes for one in begun.untracked),
+                    "bytes": sum(file.size_bytes for file in begun.untracked),
                 }
             )
         notes = self.notes(call).at_start(begun)
@@ -185,7 +185,7 @@ class ProgressReporter:
         ]
 
     async def _report_limits(self, call: Call, task: Task) -> None:
-        """Send notes about what a task gets less than it asked for, by its worker's first reply."""
+        """Send a note if the worker's first reply gives a task less than it asked for."""
         name, access = self.tasks.machine_name(task.worker), task.spec.access
         where = read_requirements(requirements_of(call))
         if task.caps.sandbox and not access.gpu and Requirement("gpu") in where:

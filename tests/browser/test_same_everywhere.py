@@ -172,7 +172,7 @@ def test_the_table_has_every_question_of_the_node():
     files = [path for path in (ROOT / "node").rglob("*.py") if "operations.questions import" in path.read_text()]
     source = "".join(map(Path.read_text, files))
     reasons = re.findall(r"(?s)\bQuestion\(.*?reason=([^,]*)", source)
-    ids = {"auto_setup", *clone_question._OF_PATHS, *re.findall(r'"(\w+)"', " ".join(reasons))}
+    ids = {"auto_setup", *clone_question._MESSAGE_BY_KIND, *re.findall(r'"(\w+)"', " ".join(reasons))}
     assert ids == {id_.split()[0] for id_ in ANSWERS} | ELSEWHERE
 
 

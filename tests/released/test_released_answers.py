@@ -10,7 +10,7 @@ from types import SimpleNamespace
 from typing import Any
 
 from node.tasks.requester.files.clone_answer import asked_id, load_answer
-from node.tasks.requester.files.file_rule import Kind, Use, goes
+from node.tasks.requester.files.file_rule import Kind, Use, should_send
 from node.tasks.state.store import TaskStore
 from tests.released.installation import V0_9_0
 from tests.released.wheels import built
@@ -89,10 +89,10 @@ def test_the_answers_of_all_releases_keep_their_meaning_and_give_agents_nothing(
             "ports": answer.ports or [],
             "paths": answer.paths,
             "unasked": [path for path in SECRETS if asked_id(path) not in answer.asked],
-            "folder": [goes(answer, "", Kind.IGNORED, Use.COMMAND, member) for member in members],
+            "folder": [should_send(answer, "", Kind.IGNORED, Use.COMMAND, member) for member in members],
             "withheld": answer.withheld,
             "builds": answer.builds,
         } == expected
         for kind in (Kind.IGNORED, Kind.PRIVATE):
-            assert not any(goes(answer, ".env", kind, Use.AGENTS_COMMAND, member) for member in members)
+            assert not any(should_send(answer, ".env", kind, Use.AGENTS_COMMAND, member) for member in members)
     assert len({json.dumps(expected) for _, expected in cases}) > 200

@@ -26,7 +26,7 @@ from node.base.storage.restore_mark import STARTS_MAX, RestoreMark, read_mark, w
 from node.base.storage.restore_swap import MARK, copy_private
 from node.machines.backup.copies import Standing, opened, public_key_in, standing_of
 from node.tasks.requester.files.clone_answer import decode_answer, encode_answer
-from node.tasks.requester.files.merge_answers import with_noes
+from node.tasks.requester.files.merge_answers import merge_refusals
 from node.tasks.state import clone_tables
 from node.tasks.state import store as task_store
 from node.tasks.state.task import REQUESTED, WORKED, folder_name, with_end
@@ -196,7 +196,7 @@ def _take_answers(connection: Connection, later: dict[bytes, str]) -> None:
     for clone, text in later.items():
         answer = decode_answer(text)
         if saved := clone_tables.get_answer(connection, clone):
-            answer = with_noes(answer, decode_answer(saved))
+            answer = merge_refusals(answer, decode_answer(saved))
         clone_tables.put_answer(connection, clone, encode_answer(answer))
 
 

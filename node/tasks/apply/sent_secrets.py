@@ -30,7 +30,7 @@ from node.tasks.agent.config import load_config
 from node.tasks.apply.objects import GITLINK, LINK, Objects
 from node.tasks.requester.files.extra_listing import Listing
 from node.tasks.requester.files.ignored_here import SETTINGS_FORMATS, list_ignored
-from node.tasks.requester.files.private_files import Origin, has_private_name, is_database, judge
+from node.tasks.requester.files.private_files import Origin, classify, has_private_name, is_database
 from node.tasks.requester.files.secret_values import find_secret_values
 from node.tasks.requester.files.tracked_files import TrackedFiles, read_blob_id
 from node.tasks.requester.files.withheld_copies import NAMESAKE, SEARCHED_BYTES_MAX, SECRET, WithheldFiles, has_values
@@ -183,7 +183,7 @@ class SentSecrets:
     def _add(self, place: Path, path: str, origin: Origin, *, is_private: bool = False, was_sent: bool = True) -> bool:
         """Add a file if it is private, and return whether it is. It blocks."""
         content = read_plain(place, SEARCHED_BYTES_MAX, follow=True)
-        if not content or not (is_private or judge(path, content, origin)):
+        if not content or not (is_private or classify(path, content, origin)):
             return False
         self._files.append(str(place))
         self._has_database |= was_sent and is_database(path, content)

@@ -9,7 +9,7 @@ from mesh.base.names import NodeId
 from node.base.git.snapshot import Snapshot
 from node.base.git.untracked import FindReceived, check_new_untracked
 from node.tasks.requester.files.clone_answer import load_answer
-from node.tasks.requester.files.file_rule import Kind, goes, has_yes, takes_folder
+from node.tasks.requester.files.file_rule import Kind, is_approved, may_receive_ignored, should_send
 from node.tasks.requester.files.sent_files import SentFiles
 from node.tasks.requester.recipients import excluded_machines
 from node.tasks.requester.request import Draft
@@ -45,16 +45,18 @@ async def with_any_machine(context: TaskContext, draft: Draft, task: Task) -> Ta
 
 async def _is_covered(context: TaskContext, draft: Draft, snapshot: Snapshot, node: NodeId) -> bool:
     needs_member = draft.builds.files or draft.request.agreed_paths or snapshot.has_other_branches
-    if needs_member and not takes_folder(context.directory.member(node)):
+    if needs_member and not may_receive_ignored(context.directory.member(node)):
         return False
     if draft.whole:
         member = context.directory.member(node)
-        if not goes(load_answer(context.store, snapshot.repository), "", Kind.IGNORED, draft.request.use, member):
+        answer = load_answer(context.store, snapshot.repository)
+        if not should_send(answer, "", Kind.IGNORED, draft.request.use, member):
             return False
     if draft.request.yes:
         return True
     answer = load_answer(context.store, snapshot.repository)
-    if not all(has_yes(answer, name, context.directory.member(node)) for name in (*snapshot.private, *draft.private)):
+    private = (*snapshot.private, *draft.private)
+    if not all(is_approved(answer, name, context.directory.member(node)) for name in private):
         return node == draft.request.node
     sent = SentFiles(context, node, "", snapshot.repository.top)
     return await _needs_no_yes(snapshot, sent.in_trees)

@@ -35,7 +35,7 @@ from node.tasks.requester.auto_setup import FurtherFiles, plan_setup
 from node.tasks.requester.files.clone_options import usable_paths
 from node.tasks.requester.files.declined_files import check_files
 from node.tasks.requester.files.extra_files import list_again
-from node.tasks.requester.files.tree_consent import check_strangers
+from node.tasks.requester.files.tree_consent import confirm_other_owners
 from node.tasks.requester.recipients import origin_of, require_recipient
 from node.tasks.requester.request import RunRequest
 from node.tasks.requester.retry import check_variables_given
@@ -241,7 +241,7 @@ async def _with_present_tree(
     try:
         worker = context.directory.member(before.worker)
         if worker is not None and not follow_up.yes:
-            check_strangers([worker], follow_up.answers, "to confirm, add --yes")
+            confirm_other_owners([worker], follow_up.answers, "to confirm, add --yes")
         present, snapshot = await submitter.with_present_tree(spec, request, folder, agreed)
     except (Refused, Usage) as refusal:
         if follow_up.answers.asks:

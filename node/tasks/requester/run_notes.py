@@ -24,7 +24,7 @@ from node.base.messages.ignored import IgnoredFiles
 from node.base.operations.call import Call
 from node.base.operations.protocol import NOTE
 from node.tasks.requester.files.clone_answer import is_first_note
-from node.tasks.requester.files.folder_notes import BY_RULE, is_news_in_folder, not_sent_notes
+from node.tasks.requester.files.folder_notes import BY_RULE, is_worth_reporting, not_sent_notes
 from node.tasks.requester.files.ignored_here import (
     artifact_test,
     find_unsent,
@@ -177,7 +177,7 @@ class RunNotes:
             notes += not_sent_notes(task)
         if differences is not None:
             if start.not_in_folder is not None:
-                differences = [one for one in differences if is_news_in_folder(one, start.not_in_folder)]
+                differences = [one for one in differences if is_worth_reporting(one, start.not_in_folder)]
             # What earlier parts have changed is named at the end of the whole run.
             new = [] if self.call.flag("later_part") else await self._new_differences(task, told, differences)
             due = differences if is_first_failure else new

@@ -49,7 +49,7 @@ from node.tasks.requester.agent_config import with_agent_config
 from node.tasks.requester.agent_limits import limited_task, limits_note
 from node.tasks.requester.any_machine import with_any_machine
 from node.tasks.requester.auto_setup import auto_setup_for, with_own_package
-from node.tasks.requester.files.agent_builds import choose_builds, with_lacking
+from node.tasks.requester.files.agent_builds import choose_builds, with_missing_builds
 from node.tasks.requester.files.agent_files import with_unreadable
 from node.tasks.requester.files.choose_files import choose_ignored, extra_files_for, take_attached, with_not_sent
 from node.tasks.requester.files.clone_answer import CloneAnswer, load_answer
@@ -57,7 +57,7 @@ from node.tasks.requester.files.clone_options import agreed_paths, base_scope, w
 from node.tasks.requester.files.clone_question import CloneQuestions
 from node.tasks.requester.files.extra_files import beyond_tree, checked_names, git_for, open_plain_folder
 from node.tasks.requester.files.file_consent import consent_for
-from node.tasks.requester.files.folder_notes import first_sent
+from node.tasks.requester.files.folder_notes import record_new_sent_paths
 from node.tasks.requester.files.sent_files import SentFiles, last_sent_history
 from node.tasks.requester.files.tree_consent import agreed_snapshot, check_setup
 from node.tasks.requester.files.tree_layout import with_private_paths, with_tree_layout
@@ -321,7 +321,7 @@ class TaskSubmitter:
         if request.terminal is not None:
             spec = await self._for_terminal(spec, request)
         spec = await with_identity(spec, request.cwd, context, request.node)
-        spec = with_lacking(_for_agent(spec, request.agent), draft.builds)
+        spec = with_missing_builds(_for_agent(spec, request.agent), draft.builds)
         spec = context.with_fleet_use(spec, request.node)
         if self.lessons is not None and context.needs_briefing(request.node):
             spec = dataclasses.replace(spec, lessons=await self.lessons(spec, repository.top if repository else folder))
@@ -360,7 +360,7 @@ class TaskSubmitter:
         if snapshot is None:
             return SubmittedTask(task, (), notes, left_out, draft.unsent)
         sent_parts = draft.whole.parts if draft.whole and not request.calling_agent else []
-        if sent_parts and (sent := await first_sent(context.store, snapshot.repository, sent_parts)):
+        if sent_parts and (sent := await record_new_sent_paths(context.store, snapshot.repository, sent_parts)):
             notes = (*notes, f"ignored, and sent from now on: {some_paths(sent)}; to choose: hivemesh task files")
         not_in_folder = draft.whole.left_out if draft.whole else None
         return SubmittedTask(task, snapshot.untracked, notes, left_out, draft.unsent, not_in_folder)
@@ -387,7 +387,7 @@ class TaskSubmitter:
         builds = await choose_builds(self._context, request, snapshot)
         extra_files, further, _, _ = await extra_files_for(self._context, request, snapshot, folder, builds.files)
         present = dataclasses.replace(
-            with_lacking(spec, builds),
+            with_missing_builds(spec, builds),
             tree=snapshot.commit,
             boundary=snapshot.boundary,
             git_state=snapshot.git_state,
@@ -468,10 +468,10 @@ class TaskSubmitter:
         repository = await find_repository(self._context.own_git, request.cwd)
         if repository is None and request.with_paths:
 
-            async def list_doubtful(folder: Repository, paths: list[str]) -> set[str]:
-                return await consent_for(self._context, folder, [request]).list_doubtful(paths)
+            async def list_needing_consent(folder: Repository, paths: list[str]) -> set[str]:
+                return await consent_for(self._context, folder, [request]).list_needing_consent(paths)
 
-            return await open_plain_folder(self._context, request.cwd, request.with_paths, list_doubtful)
+            return await open_plain_folder(self._context, request.cwd, request.with_paths, list_needing_consent)
         return repository
 
     async def _for_terminal(self, spec: TaskSpec, run_request: RunRequest) -> TaskSpec:

@@ -23,7 +23,7 @@ from node.base.peers.purposes import PURPOSE_SESSION_ENDED
 from node.base.system.cache import remove_aside
 from node.tasks.requester.files.declined_files import in_tree
 from node.tasks.requester.files.extra_files import source_of
-from node.tasks.requester.files.file_rule import takes_folder
+from node.tasks.requester.files.file_rule import may_receive_ignored
 from node.tasks.requester.tracker import TaskTracker
 from node.tasks.state.clone_tables import Deletion, add_deletions, pending_deletions, remove_deletion
 from node.tasks.state.context import TaskContext
@@ -51,7 +51,7 @@ async def drop_everywhere(
     source = source_of(context, repository.top)
     # Caches outlast the records of their tasks, so it is no longer known which machines got these.
     if context.mirrors.for_extra_files(context.directory.me.owner, b"", source).folder.exists():
-        nodes = [member.node for member in context.directory.members() if takes_folder(member)]
+        nodes = [member.node for member in context.directory.members() if may_receive_ignored(member)]
         rows = {Deletion(node, source, project) for node in (*nodes, context.me)}
     for task in context.store.of_project(repository.project):
         if not task.origin or task.spec.repository != repository.repository_id:

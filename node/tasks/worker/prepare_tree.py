@@ -44,7 +44,7 @@ async def prepare_tree(context: TaskContext, task: Task, after_ns: int = 0) -> P
         project.skipped.insert(0, f"{withheld} (on {context.directory.me.name}). ")
         await trio.to_thread.run_sync(store_environment, context.folder_of(task.key), project)
     made = [*project.keep, *["*.egg-info"] * bool(project.installs)] if has_setup(task.spec) else []
-    _exclude(
+    _write_git_excludes(
         context.folder_of(task.key),
         [
             *(f"/{name}" if "/" in name else name for name in made if not name.startswith("~/")),
@@ -56,7 +56,7 @@ async def prepare_tree(context: TaskContext, task: Task, after_ns: int = 0) -> P
     return project
 
 
-def _exclude(folder: Path, patterns: Collection[str]) -> None:
+def _write_git_excludes(folder: Path, patterns: Collection[str]) -> None:
     """Have git ignore some files of a task's tree, so that they are no part of its result."""
     if patterns:
         (folder / "repo" / "info").mkdir(exist_ok=True)

@@ -3,7 +3,7 @@
 1. Load the clone's one stored answer (``clone_answer``), or ask for it (``clone_question``).
 2. Find candidates: ignored files (``folder_search``, ``whole_folder``) and those of ``--with`` (``extra_listing``).
 3. Apply the answer to each path (``file_rule``), and leave out what a calling agent may not read (``agent_files``).
-4. Detect private files (``private_files``), and copies of those that stay at home (``withheld_copies``).
+4. Detect private files (``private_files``), and copies of withheld ones (``withheld_copies``).
 5. Ask about whatever the answer does not cover (``file_consent``, ``tree_consent``).
 6. Store the files as a second commit (``extra_files``, ``extra_store``), which ``requester.send_pack`` sends.
 7. Check the answer again just before they leave, since it may have changed (``declined_files``).

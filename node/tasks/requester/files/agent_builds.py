@@ -1,6 +1,6 @@
-"""Chooses the builds that go with a delegated agent, and names those that it lacks.
+"""Chooses the build folders to send with a delegated agent, and lists the missing ones.
 
-A model reads what its agent gets, so the yes to the folder as it is does not apply here.
+A model reads what its agent gets, so the approval of ignored files for commands does not apply here.
 """
 
 from __future__ import annotations
@@ -29,16 +29,16 @@ from node.tasks.requester.files.clone_answer import (
     BUILD_DESPITE_DENIAL,
     BUILD_NO,
     BUILD_YES,
-    after_no,
-    changing_answer,
+    edit_answer,
     load_answer,
+    on_declined,
 )
 from node.tasks.requester.files.extra_files import checked_names
-from node.tasks.requester.files.file_rule import ANY_FOLDER, Kind, Use, goes, takes_folder
+from node.tasks.requester.files.file_rule import ANY_FOLDER, Kind, Use, may_receive_ignored, should_send
 from node.tasks.requester.files.folder_notes import is_among, reason_of
 from node.tasks.requester.files.folder_search import folder_for, search_readable
 from node.tasks.requester.files.ignored_here import list_files
-from node.tasks.requester.files.whole_folder import is_build_folder, why_not_tools
+from node.tasks.requester.files.whole_folder import is_build_folder, tool_folder_reason
 from node.tasks.requester.request import Builds, RunRequest, folder_in
 from node.tasks.state.artifact_patterns import matcher
 from node.tasks.state.context import TaskContext
@@ -55,7 +55,7 @@ async def choose_builds(context: TaskContext, request: RunRequest, snapshot: Sna
         return Builds()
     names = checked_names(context, top, request.cwd, (*request.with_paths, *request.agreed_paths))
     builds = Builds(await run_sync(_find_builds, top, snapshot.ignored, names))
-    may_get = request.use is Use.DELEGATE and takes_folder(context.directory.member(request.node))
+    may_get = request.use is Use.DELEGATE and may_receive_ignored(context.directory.member(request.node))
     if builds.lacking and may_get and len(names) < EXTRA_PATHS_MAX:
         await _add_agreed(context, request, snapshot, names, builds)
     return builds
@@ -70,14 +70,14 @@ def _find_builds(top: Path, ignored: Sequence[str], names: Collection[str]) -> d
             continue
         with suppress(OSError):
             if os.listdir(top / root):
-                found[root] = why_not_tools(str(top / root))
+                found[root] = tool_folder_reason(str(top / root))
     return found
 
 
 async def _add_agreed(
     context: TaskContext, request: RunRequest, snapshot: Snapshot, names: Collection[str], builds: Builds
 ) -> None:
-    """Move the builds that have a yes from the lacking ones to the sent ones; raises the question about others."""
+    """Move the approved builds from the missing ones to the sent ones; raises a question about undecided ones."""
     repository, member = snapshot.repository, context.directory.member(request.node)
     answer = load_answer(context.store, repository)
     may_offer = request.answers.may_offer
@@ -91,17 +91,17 @@ async def _add_agreed(
     builds.lacking |= {part.root: part.cause for part in of_builds if part.cause}
     offered = [part for part in whole.parts if not builds.lacking[part.root]]
     denied = await _denied_source(context, request, snapshot, names, start) if offered else ""
-    is_sent = partial(goes, kind=Kind.IGNORED, use=Use.DELEGATE, member=member, has_denials=bool(denied))
+    is_sent = partial(should_send, kind=Kind.IGNORED, use=Use.DELEGATE, member=member, has_denials=bool(denied))
     unanswered = [part.root for part in offered if is_sent(answer, part.root) is None]
     if unanswered and may_offer:
         patterns = _patterns(unanswered)[:PATTERNS_MAX]
         letter = BUILD_DESPITE_DENIAL if denied else BUILD_YES
         if request.answers.require(_question(patterns, denied)).choice == NO:
             letter = BUILD_NO
-        async with changing_answer(context, repository) as answer:
+        async with edit_answer(context, repository) as answer:
             answer.builds |= dict.fromkeys(patterns, letter)
         if letter == BUILD_NO:
-            await request.answers.tell(await after_no(context, repository))
+            await request.answers.tell(await on_declined(context, repository))
     for part in offered:
         if is_sent(answer, part.root):
             builds.roots.append(part.root)
@@ -111,7 +111,7 @@ async def _add_agreed(
 
 
 def _patterns(roots: Sequence[str]) -> list[str]:
-    """Name some folders; of many, those with one name together."""
+    """Return patterns for some folders; if there are many, those with the same name share a wildcard."""
     if len(roots) <= PATTERNS_MAX:
         return list(roots)
     by_name = defaultdict[str, list[str]](list)
@@ -161,8 +161,8 @@ async def _denied_source(
     return await run_sync(next, filter(is_denied, sources), "")
 
 
-def with_lacking(spec: TaskSpec, builds: Builds) -> TaskSpec:
-    """Add the names of the builds that an agent lacks."""
+def with_missing_builds(spec: TaskSpec, builds: Builds) -> TaskSpec:
+    """Add the names of the builds that are not sent to an agent's specification."""
     if spec.agent is None:
         return spec
     named = truncate(first_few(list(builds.lacking), NAMED_MAX, escaped_exactly), LACKING_BYTES_MAX)

@@ -17,12 +17,12 @@ from node.base.messages.extra_files import some_paths
 from node.base.operations.call import Call
 from node.base.operations.questions import Answers, answers_of
 from node.tasks.requester.files.agent_files import list_agreed_files
-from node.tasks.requester.files.clone_answer import BUILD_NO, Machines, after_no, asked_id, changing_answer, load_answer
+from node.tasks.requester.files.clone_answer import BUILD_NO, Machines, asked_id, edit_answer, load_answer, on_declined
 from node.tasks.requester.files.clone_question import AGREED_MAX, keep_paths
 from node.tasks.requester.files.denied_paths import find_denied
 from node.tasks.requester.files.extra_files import checked_names, find_plain_folder, git_for
 from node.tasks.requester.files.file_consent import FileConsent
-from node.tasks.requester.files.file_rule import Kind, Use, goes, takes_folder
+from node.tasks.requester.files.file_rule import Kind, Use, may_receive_ignored, should_send
 from node.tasks.requester.files.find_private import is_database_folder
 from node.tasks.requester.files.folder_search import search_folder
 from node.tasks.requester.files.ignored_here import list_ignored
@@ -45,9 +45,9 @@ async def show_or_change(context: TaskContext, call: Call, cwd: Path | None) -> 
     if send:
         await _send_paths(context, repository, send)
     excluded = excluded_machines(context, repository)
-    own = [member for member in context.directory.members() if takes_folder(member) and member.node not in excluded]
+    own = [member for member in filter(may_receive_ignored, context.directory.members()) if member.node not in excluded]
     if ignored or agents or install:
-        async with changing_answer(context, repository) as answer:
+        async with edit_answer(context, repository) as answer:
             if ignored == "yes":
                 answer.folder = Machines([base32(member.node) for member in own])
                 answer.builds.pop("", None)
@@ -68,15 +68,15 @@ async def show_or_change(context: TaskContext, call: Call, cwd: Path | None) -> 
                 answer.keep_dirty = install == "yes"
     notes = await keep_paths(context, repository, keep) if keep else []
     if "no" in (ignored, agents):
-        notes = await after_no(context, repository)
+        notes = await on_declined(context, repository)
     if agents == "yes" and send:
         notes += await _send_despite_denials(context, repository, cwd, set(send).difference(keep), answers_of(call))
     answer = load_answer(context.store, repository)
     machines: list[replies.MachineFiles] = [
         {
             "name": member.unique_name,
-            "commands": goes(answer, "", Kind.IGNORED, Use.COMMAND, member),
-            "agents": goes(answer, "", Kind.IGNORED, Use.AGENTS_COMMAND, member),
+            "commands": should_send(answer, "", Kind.IGNORED, Use.COMMAND, member),
+            "agents": should_send(answer, "", Kind.IGNORED, Use.AGENTS_COMMAND, member),
         }
         for member in own
     ]
@@ -99,10 +99,10 @@ def _from_top(call: Call, name: str, cwd: Path, top: Path) -> list[str]:
 async def _send_despite_denials(
     context: TaskContext, repository: Repository, cwd: Path, paths: Iterable[str], answers: Answers
 ) -> list[str]:
-    """Ask about those of some files that agents' tools may not read; returns a note about all that agents lack."""
+    """Ask whether to send files that agents' tools may not read; returns a note about those still withheld."""
     files = await list_agreed_files(context, repository, sorted(paths))
     if answers.may_offer and not answers.given:  # A call with answers is a repeated one.
-        async with changing_answer(context, repository) as answer:
+        async with edit_answer(context, repository) as answer:
             for path in files:
                 if answer.despite_denial.get(path) is False:
                     del answer.despite_denial[path]
@@ -117,9 +117,9 @@ async def _send_despite_denials(
 
 
 async def _send_paths(context: TaskContext, repository: Repository, paths: list[str]) -> None:
-    """Take back the no to some paths, and agree to those that the yes to the folder does not send."""
+    """Approve some paths: remove their refusals, and add those that the folder's approval does not cover."""
     top = repository.top
-    async with changing_answer(context, repository) as answer:
+    async with edit_answer(context, repository) as answer:
         for path in set(paths).difference(answer.withheld):
             checked_names(context, top, top, [path])
             if above := next((folder for folder in answer.withheld if is_below(path, folder)), ""):
@@ -129,9 +129,9 @@ async def _send_paths(context: TaskContext, repository: Repository, paths: list[
     ignored = await list_ignored(git_for(context, repository), context.own_git, top)
     parts = await search_folder(context, repository, ignored, ())
     builds = {part.root.removesuffix("/"): part.marks for part in parts if part.marks}
-    files = [path for part in parts if not part.why_not for path in part.files]
+    files = [path for part in parts if not part.skip_reason for path in part.files]
     of_folder = {*files, *folders_of(files)}
-    async with changing_answer(context, repository) as answer:
+    async with edit_answer(context, repository) as answer:
         for path in paths:
             is_ignored = path.startswith("../") or any(is_below(path, root.rstrip("/")) for root in ignored)
             if path in builds:

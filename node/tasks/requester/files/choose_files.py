@@ -30,7 +30,7 @@ from node.tasks.requester.files.extra_files import (
     split_attached,
 )
 from node.tasks.requester.files.file_consent import DENIED, consent_for
-from node.tasks.requester.files.file_rule import Kind, Use, goes, takes_folder
+from node.tasks.requester.files.file_rule import Kind, Use, may_receive_ignored, should_send
 from node.tasks.requester.files.folder_notes import (
     DENIED_TO_TOOLS,
     IGNORED,
@@ -67,19 +67,20 @@ async def choose_ignored(context: TaskContext, draft: Draft, snapshot: Snapshot)
     answer = load_answer(context.store, repository)
     parts: list[Part] = []
     is_command = request.agent is None and snapshot.ignored and not is_plain_folder(context, repository)
-    if is_command and (goes(answer, "", Kind.IGNORED, request.use, member) is not False or questions.may_offer_paths()):
+    is_declined = should_send(answer, "", Kind.IGNORED, request.use, member) is False
+    if is_command and (not is_declined or questions.may_offer_paths()):
         parts = await questions.search(snapshot.ignored)
-        await questions.about_files(parts)
+        await questions.ask_about_files(parts)
         before, answer = answer, load_answer(context.store, repository)
         if (before.paths, before.withheld) != (answer.paths, answer.withheld):
             parts = await questions.search(snapshot.ignored)
-        if await questions.about_held_builds(parts):
+        if await questions.ask_about_held_builds(parts):
             return await choose_ignored(context, draft, snapshot)
     agreed, link_notes = agreed_paths(context, request, answer, repository.top)
     draft.request = request = dataclasses.replace(request, agreed_paths=tuple(agreed))
     draft.notes += link_notes
     has_room = len(request.with_paths) + len(agreed) < EXTRA_PATHS_MAX
-    if is_command and has_room and goes(answer, "", Kind.IGNORED, request.use, member):
+    if is_command and has_room and should_send(answer, "", Kind.IGNORED, request.use, member):
         start = folder_in(repository.top, request.cwd or repository.top)
         draft.whole = await folder_for(context, request.node, parts, request.artifacts, start)
     elif request.agent is not None:
@@ -109,7 +110,7 @@ async def extra_files_for(
         ignored = snapshot.ignored
         if ignored is None:
             ignored = await list_ignored(git_for(context, repository), context.own_git, repository.top)
-        return await consent.choose_further(paths, unrecorded, ignored, snapshot.withheld)
+        return await consent.choose_extra(paths, unrecorded, ignored, snapshot.withheld)
 
     return await prepare_extra_files(
         context,
@@ -146,9 +147,9 @@ async def with_not_sent(context: TaskContext, draft: Draft, task: Task, snapshot
         have = {*sent, *(f"{name}/" for name in sent), *draft.builds.roots}
         for root in await trio.to_thread.run_sync(without_tools_files, repository.top, snapshot.ignored):
             if not is_among(root, have):
-                reasons[root] = draft.builds.lacking.get(root) or _why_not(request, answer, root)
+                reasons[root] = draft.builds.lacking.get(root) or _skip_reason(request, answer, root)
     reasons |= draft.withheld
-    if request.use is Use.AGENTS_COMMAND and takes_folder(context.directory.member(request.node)):
+    if request.use is Use.AGENTS_COMMAND and may_receive_ignored(context.directory.member(request.node)):
         reasons |= await _reasons_for_agent(context, request, repository, reasons)
     is_output = artifact_test(draft.unsent or {}, request.artifacts, task.spec.folder)
     reasons = {path: why for path, why in reasons.items() if not is_output(path)}
@@ -158,7 +159,7 @@ async def with_not_sent(context: TaskContext, draft: Draft, task: Task, snapshot
 async def _reasons_for_agent(
     context: TaskContext, request: RunRequest, repository: Repository, reasons: Mapping[str, str]
 ) -> dict[str, str]:
-    """Name the true cause for the files that an agent's command lacks, and the command that changes it."""
+    """Return the exact reason for each file withheld from an agent's command, with the command that fixes it."""
     answer = load_answer(context.store, repository)
     left_out = {
         path: path.removesuffix("/") for path, why in reasons.items() if why in (SECRET, IGNORED, DECLINED, DENIED)
@@ -180,7 +181,7 @@ async def _reasons_for_agent(
     return better
 
 
-def _why_not(request: RunRequest, answer: CloneAnswer, root: str) -> str:
+def _skip_reason(request: RunRequest, answer: CloneAnswer, root: str) -> str:
     if request.ignored is False:
         return NO_IGNORED
     if answer.withholds(root):

@@ -32,7 +32,7 @@ BUILD_NO, BUILD_YES, BUILD_DESPITE_DENIAL = "n", "y", "d"
 
 @dataclass(slots=True)
 class Machines:
-    """A yes for some machines, by their ids. If it ``is_closed``, all others have a no; else they have no answer."""
+    """The ids of the approved machines. All others are declined if ``is_closed``, and else undecided."""
 
     agreed: list[str] = field(default_factory=list)
     is_closed: bool = False
@@ -52,8 +52,8 @@ class CloneAnswer:
         install: Tasks get automatic setup and a kept workspace.
         keep_dirty, as_me, auto: They get the option of that name.
         ports: For ``--reach``.
-        folder: The machines on which the person's commands get the folder as it is.
-        agents_folder: Those of them on which the commands of the person's agents get it too.
+        folder: The machines on which the person's commands get the ignored files.
+        agents_folder: Those of them on which the commands of the person's agents get them too.
         paths: The secrets and local packages that are sent.
         agents_paths: The commands of the person's agents get those too, also later ones.
         asked: The :func:`asked_id` of those that a question was about.
@@ -61,7 +61,7 @@ class CloneAnswer:
         declined: Files that stay here; of a tracked one, the committed version goes.
         kept: Files and folders that stay here even after ``--ask-setup``.
         builds: The answer about each build for delegated agents, by its folder or a pattern.
-        builds_with_values: Whether commands get a build that has something of a withheld file, by the mark of that.
+        builds_with_values: Whether commands get a build with withheld content, by the fingerprint of that content.
         despite_denial: The answer about each file that an agent's plain ``Read`` denial covers, by its path.
     """
 
@@ -84,21 +84,21 @@ class CloneAnswer:
 
     @property
     def withheld(self) -> list[str]:
-        """The paths that have a no by their name."""
+        """The paths that were declined by name."""
         return [*self.declined, *self.kept]
 
     @property
     def allowed_marks(self) -> set[bytes]:
-        """The marks with which the person's commands get a build."""
+        """The fingerprints of withheld content that a build may contain and still be sent."""
         return {bytes.fromhex(mark) for mark, is_allowed in self.builds_with_values.items() if is_allowed}
 
     def withholds(self, path: str) -> bool:
-        """Check whether a path has such a no, or a folder above it."""
+        """Check whether a path, or a folder above it, was declined by name."""
         return any(is_below(path, withheld) for withheld in self.withheld)
 
 
 def asked_id(path: str) -> str:
-    """Name a path in ``asked``. The logs of a series have one name, or each day would bring a question."""
+    """Hash a path for ``asked``. Rotated logs share one hash, or each day would bring a question."""
     if is_log(path):
         path = re.sub(r"[-.]?\d+", "", path)
     return digest(os.fsencode(path), size=8).hex()
@@ -122,15 +122,15 @@ def load_answer(store: TaskStore, repository: Repository) -> CloneAnswer:
 
 
 @asynccontextmanager
-async def changing_answer(
-    context: TaskContext, repository: Repository, *, forgets: bool = False
+async def edit_answer(
+    context: TaskContext, repository: Repository, *, reset: bool = False
 ) -> AsyncIterator[CloneAnswer]:
-    """Let a block change a clone's answer, and commit it. With ``forgets``, only the kept paths remain of it."""
+    """Yield a clone's answer for editing, and commit it. With ``reset``, only its kept paths remain."""
     store, clone = context.store, _clone_id(repository)
     async with context.locks.hold(Key(REQUESTED, context.me, TaskId(clone[:16]), 1)):
         answer = load_answer(store, repository)
         before = deepcopy((answer.folder, answer.agents_folder, answer.agents_paths))
-        if forgets:
+        if reset:
             answer = CloneAnswer(kept=answer.kept)
         yield answer
         await store.database.write(clone_tables.put_answer, clone, encode_answer(answer))
@@ -139,18 +139,18 @@ async def changing_answer(
 
 
 def inbox_key(repository: Repository) -> str:
-    """Name the inbox's question about the files of a clone's agents."""
+    """Return the key of the inbox's question about the files of a clone's agents."""
     return f"files {_clone_id(repository).hex()}"
 
 
-async def after_no(context: TaskContext, repository: Repository, paths: Collection[str] = ()) -> list[str]:
-    """Refuse the waiting tasks and delete the sent copies that a no concerns; returns notes for the person."""
+async def on_declined(context: TaskContext, repository: Repository, paths: Collection[str] = ()) -> list[str]:
+    """Refuse waiting tasks and delete sent copies after the user declined files; returns notes for the user."""
     drop = context.space.drop_declined
     return await drop(repository, paths) if drop else []
 
 
-async def first_named(store: TaskStore, repository: Repository, names: Collection[str]) -> list[str]:
-    """Return those of some sent paths that no note of a clone has named; from now on they count as named."""
+async def record_reported_paths(store: TaskStore, repository: Repository, names: Collection[str]) -> list[str]:
+    """Record some sent paths as reported to the user, and return those that were not reported before."""
     clone = _clone_id(repository)
     named = store.database.read(clone_tables.named_paths, clone) if names else set()
     digests = {name: digest(os.fsencode(f"sent {name}"), size=8) for name in names}
@@ -171,6 +171,6 @@ async def is_first_note(store: TaskStore, top: bytes, note: str) -> bool:
 
 
 def _clone_id(repository: Repository) -> bytes:
-    """Name a clone with all its work trees; another repository at the same path has another name."""
+    """Identify a clone with all its work trees; another repository at the same path has another id."""
     place = os.fsencode(os.path.realpath(repository.objects))
     return digest(place + b"\0" + (repository.repository_id or b""), person=b"hivemesh-clone")

@@ -11,7 +11,7 @@ from node.base.git.base_branches import BaseScope
 from node.base.messages.extra_files import some_paths
 from node.base.messages.terminals import SHELL
 from node.tasks.requester.files.clone_answer import CloneAnswer
-from node.tasks.requester.files.file_rule import Kind, goes, takes_folder
+from node.tasks.requester.files.file_rule import Kind, may_receive_ignored, should_send
 from node.tasks.requester.request import RunRequest
 from node.tasks.state.context import TaskContext
 
@@ -24,7 +24,7 @@ def with_answer(context: TaskContext, request: RunRequest, answer: CloneAnswer) 
     as_me = bool(answer.as_me) and not (has_agent or terminal or access.as_me or access.isolated)
     ports = () if terminal or as_me or access.as_me else tuple(answer.ports or ())
     notes: tuple[str, ...] = ()
-    if why := why_without_options(context, request):
+    if why := options_skip_reason(context, request):
         wanted = {"--as-me": as_me, "--reach": ports, "--auto": auto}
         if left_out := [flag for flag, value in wanted.items() if value]:
             notes = (f"the task runs without this clone's usual {', '.join(left_out)}, because {why}",)
@@ -41,14 +41,15 @@ def _is_own_run(context: TaskContext, request: RunRequest) -> bool:
 
 
 def base_scope(context: TaskContext, requests: Sequence[RunRequest]) -> BaseScope:
-    """Return the base branches that some requests get; a mere worker gets no commit beyond the history of HEAD."""
+    """Return the base branches that some requests get; a worker-only machine gets just the history of HEAD."""
     if not all(_is_own_run(context, request) for request in requests):
         return "none"
-    return "all" if all(takes_folder(context.directory.member(request.node)) for request in requests) else "merged"
+    members = (context.directory.member(request.node) for request in requests)
+    return "all" if all(map(may_receive_ignored, members)) else "merged"
 
 
-def why_without_options(context: TaskContext, request: RunRequest) -> str:
-    """Say why a task does not get the stored options that give it more rights; empty if it does."""
+def options_skip_reason(context: TaskContext, request: RunRequest) -> str:
+    """Return why a task does not get the stored options that give it more rights; empty if it does."""
     worker = context.directory.member(request.node) or context.directory.me
     if request.calling_agent:
         return "an agent started it"
@@ -69,7 +70,8 @@ def agreed_paths(
     """List the secrets and local packages that a task gets by the answer; see :func:`usable_paths`."""
     member = context.directory.member(request.node)
     readable = [path for path in answer.paths if path not in request.unreadable]
-    return usable_paths(top, [path for path in readable if goes(answer, path, Kind.PRIVATE, request.use, member)])
+    approved = [path for path in readable if should_send(answer, path, Kind.PRIVATE, request.use, member)]
+    return usable_paths(top, approved)
 
 
 def usable_paths(top: Path, names: Iterable[str]) -> tuple[list[str], tuple[str, ...]]:

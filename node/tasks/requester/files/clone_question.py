@@ -30,17 +30,17 @@ from node.tasks.environment.detect import upwards
 from node.tasks.environment.services import SERVICE_FILES, service_ports_untrusted
 from node.tasks.requester.files.clone_answer import (
     CloneAnswer,
-    after_no,
     asked_id,
-    changing_answer,
+    edit_answer,
     inbox_key,
     load_answer,
+    on_declined,
 )
-from node.tasks.requester.files.clone_options import agreed_paths, why_without_options
+from node.tasks.requester.files.clone_options import agreed_paths, options_skip_reason
 from node.tasks.requester.files.extra_files import checked_names, git_for, is_plain_folder
 from node.tasks.requester.files.extra_listing import Listing, list_unrecorded
-from node.tasks.requester.files.file_rule import Kind, Use, goes, takes_folder, waits_with_declined_option
-from node.tasks.requester.files.folder_notes import first_sent
+from node.tasks.requester.files.file_rule import Kind, Use, may_receive_ignored, should_send, waits_with_declined_option
+from node.tasks.requester.files.folder_notes import record_new_sent_paths
 from node.tasks.requester.files.folder_search import can_be_sent, folder_for, search_folder, search_readable
 from node.tasks.requester.files.ignored_here import artifact_test, list_ignored, settings_first
 from node.tasks.requester.files.path_dependencies import find_dependencies
@@ -59,7 +59,7 @@ AGREED_MAX = 24
 """Paths of a clone beyond which none is offered, which leaves room for those of ``--with``."""
 ASKED_MAX = 2_000
 """Ignored paths of a clone whose question is remembered; beyond that, new ones are only named."""
-ASK_S = 3.0
+SANDBOX_QUERY_TIMEOUT_S = 3.0
 """Time for a worker to tell whether it has a sandbox; without an answer, the question says nothing about one."""
 _SETTINGS_BYTES_MAX = 256 << 10
 _FROM_NOW_ON = "Do that from now on?"
@@ -67,14 +67,14 @@ _FOR_AGENTS = (
     "Commands that your agents run on your own machines can get the private files and packages that yours get: {}, "
     "and those that you agree to later. The model sees what they print. A file that agents may not read stays here."
 )
-_OF_PATHS = {
+_MESSAGE_BY_KIND = {
     "dependency": "The project needs {}, which git does not send",
     "secret": "Git ignores {}, which may hold secrets or private data that tasks could read",
 }
 
 
 def as_me_question() -> Question:
-    """Return the question that follows a failure which only ``--as-me`` mends."""
+    """Return the question that follows a failure which only ``--as-me`` fixes."""
     return Question(
         "Commands of this clone can run as ssh would (--as-me): with your home and services there, and no sandbox",
         "Run this one again that way, and all from now on?",
@@ -85,7 +85,7 @@ def as_me_question() -> Question:
 
 @dataclass(frozen=True, slots=True)
 class _FolderOffer:
-    """What a yes to the folder would give, and to which machines."""
+    """The ignored files that the user is asked to approve, and the machines that would get them."""
 
     parts: list[Part]
     machines: list[Member]
@@ -93,11 +93,11 @@ class _FolderOffer:
     for_agents: bool
 
     def question(self, before: str = "") -> Question:
-        """Word it; ``before`` is the sentence of the clone's first question, which it then joins."""
+        """Build the question; ``before`` is the sentence of the clone's first question, if both are combined."""
         sizes = Counter[str]()
         for part in self.parts:
             sizes[part.root[: part.root.rfind("/") + 1]] += part.size_bytes
-        largest = ", ".join([_named(path, total) for path, total in sizes.most_common(4) if path][:3])
+        largest = ", ".join([_format_path(path, total) for path, total in sizes.most_common(4) if path][:3])
         rows = fold_paths(path for part in self.parts for path in part.files)
         files = f"{counted(sum(row['files'] for row in rows), 'ignored file')} ({size(sizes.total())}B)"
         among = f", such as {largest}," if largest else ""
@@ -122,7 +122,7 @@ class _FolderOffer:
 
     async def store(self, context: TaskContext, repository: Repository, *, is_agreed: bool) -> list[str]:
         """Store the answer; returns notes for the person."""
-        async with changing_answer(context, repository) as answer:
+        async with edit_answer(context, repository) as answer:
             for machines, is_asked in ((answer.folder, self.for_person), (answer.agents_folder, self.for_agents)):
                 if is_asked and is_agreed:
                     machines.agreed = sorted({*machines.agreed, *(base32(member.node) for member in self.machines)})
@@ -131,8 +131,8 @@ class _FolderOffer:
             if not (is_agreed or self.for_person) and answer.agents_paths is None:
                 answer.agents_paths = False
         if not is_agreed:
-            return await after_no(context, repository)
-        await first_sent(context.store, repository, self.parts)  # The question has counted them.
+            return await on_declined(context, repository)
+        await record_new_sent_paths(context.store, repository, self.parts)  # The question has counted them.
         return []
 
 
@@ -157,20 +157,20 @@ class CloneQuestions:
         context, request, answers = self.context, self.request, self.request.answers
         # A call with answers is a repeated one, and must not forget those that it has stored.
         if request.asks_again and answers.may_store and not answers.given:
-            async with changing_answer(context, self.repository, forgets=True):
+            async with edit_answer(context, self.repository, reset=True):
                 pass
         if as_me := answers.find(as_me_question()):
-            async with changing_answer(context, self.repository) as answer:
+            async with edit_answer(context, self.repository) as answer:
                 answer.as_me = as_me.choice == YES
-        if self._open_for_agents():
+        if self._unanswered_for_agents():
             await self._ask_in_inbox(await self._folder_offer(await self.search()))
         if not answers.may_offer:
             return
         if self._answer.install is None and request.setup and not request.auto_setup:
-            await self._ask_first()
+            await self._ask_about_install()
         if self._answer.install and self._answer.ports is None and self.may_offer_paths():
             await self._ask_about_project()
-        may_get_auto = request.agent and not request.access.auto and not why_without_options(context, request)
+        may_get_auto = request.agent and not request.access.auto and not options_skip_reason(context, request)
         if may_get_auto and self._answer.auto is None:
             await self._ask_about_auto()
 
@@ -187,17 +187,17 @@ class CloneQuestions:
             return await search_readable(context, self.repository, request, ignored, names)
         return await search_folder(context, self.repository, ignored, names, is_for_command=request.use is Use.COMMAND)
 
-    async def about_files(self, parts: list[Part]) -> None:
-        """Ask about the folder as it is, and about new secrets."""
+    async def ask_about_files(self, parts: list[Part]) -> None:
+        """Ask whether to send the ignored files, and about new secrets."""
         if offer := await self._folder_offer(parts):
             await self._ask_about_folder(offer)
         if self.may_offer_paths():
             await self._ask_about_secrets(parts)
 
-    async def about_held_builds(self, parts: list[Part]) -> bool:
-        """Ask whether the builds may go that have something of a withheld file; True after a yes."""
+    async def ask_about_held_builds(self, parts: list[Part]) -> bool:
+        """Ask whether to send builds that contain data of a withheld file; True if the user approves."""
         answers, given = self.request.answers, self._answer.builds_with_values
-        is_wanted = goes(self._answer, "", Kind.IGNORED, self.request.use, self._member) is not False
+        is_wanted = should_send(self._answer, "", Kind.IGNORED, self.request.use, self._member) is not False
         held = [part for part in parts if part.marks and given.keys().isdisjoint(mark.hex() for mark in part.marks)]
         if not (held and is_wanted and self.request.use is Use.COMMAND and answers.may_offer):
             return False
@@ -213,13 +213,13 @@ class CloneQuestions:
             is_lasting=True,
         )
         is_agreed = answers.require(question).choice == YES
-        async with changing_answer(self.context, self.repository) as answer:
+        async with edit_answer(self.context, self.repository) as answer:
             answer.builds_with_values |= dict.fromkeys(marks, is_agreed)
         if not is_agreed:
-            await answers.tell(await after_no(self.context, self.repository))
+            await answers.tell(await on_declined(self.context, self.repository))
         return is_agreed
 
-    async def _ask_first(self) -> None:
+    async def _ask_about_install(self) -> None:
         context, request = self.context, self.request
         what = "use the tools" if (self.repository.top / SETUP_PATH).exists() else "install its dependencies"
         name = self._member.name if self._member else "that machine"
@@ -227,8 +227,8 @@ class CloneQuestions:
         if await _lacks_sandbox(context, request.node):
             sentence = f"There is no sandbox on {name}, so tasks have your whole account there. {sentence}"
         choice = CHOOSE
-        is_open = goes(self._answer, "", Kind.IGNORED, request.use, self._member) is None and request.ignored is None
-        if is_open and request.use is Use.COMMAND:
+        is_open = should_send(self._answer, "", Kind.IGNORED, request.use, self._member) is None
+        if is_open and request.ignored is None and request.use is Use.COMMAND:
             if offer := await self._folder_offer(await self.search()):
                 choice = request.answers.require(offer.question(f"{sentence}. ")).choice
             if offer and choice != CHOOSE:
@@ -244,18 +244,19 @@ class CloneQuestions:
                 is_lasting=True,
             )
             choice = request.answers.require(question).choice
-        async with changing_answer(context, self.repository) as answer:
+        async with edit_answer(context, self.repository) as answer:
             answer.install = answer.keep_dirty = choice == YES
         if choice == NO:
             await self.request.answers.tell(["to be asked again, add --ask-setup"])
 
     async def _ask_about_project(self) -> None:
-        """Ask what follows a yes to the first question."""
+        """Ask about ignored files, local packages, secrets and ports, once automatic setup is approved."""
         top, parts = self.repository.top, await self.search()
         if offer := await self._folder_offer(parts):
             await self._ask_about_folder(offer)
         dependencies = await find_dependencies(self.context.own_git, top)
-        await self._ask_about_paths("dependency", {path: dependencies[path] for path in self._open(dependencies)}, ())
+        sizes = {path: dependencies[path] for path in self._unanswered(dependencies)}
+        await self._ask_about_paths("dependency", sizes, ())
         await self._ask_about_secrets(parts)
         ports = await run_sync(_find_ports, top, self.request.cwd or top, [*secrets_in(parts), *self._answer.paths])
         if ports:
@@ -269,7 +270,7 @@ class CloneQuestions:
             )
             if self.request.answers.require(question).choice == NO:
                 ports = []
-        async with changing_answer(self.context, self.repository) as answer:
+        async with edit_answer(self.context, self.repository) as answer:
             answer.ports = ports
         await self._end_waiting(answer)
 
@@ -283,23 +284,23 @@ class CloneQuestions:
         )
         question = Question(limits, prompt, reason="auto", hint="add --auto", about=[limits], is_lasting=True)
         choice = self.request.answers.require(question).choice
-        async with changing_answer(self.context, self.repository) as answer:
+        async with edit_answer(self.context, self.repository) as answer:
             answer.auto = choice == YES
         await self._end_waiting(answer)
 
     async def _end_waiting(self, answer: CloneAnswer) -> None:
-        """Let a no to an option reach the tasks that wait with it."""
+        """Refuse the waiting tasks that use an option which was just declined."""
         live = self.context.store.live(REQUESTED)
         own = [task for task in live if task.spec.repository == self.repository.repository_id]
         if any(waits_with_declined_option(answer, task) for task in own):
-            await self.request.answers.tell(await after_no(self.context, self.repository))
+            await self.request.answers.tell(await on_declined(self.context, self.repository))
 
     async def _folder_offer(self, parts: list[Part]) -> _FolderOffer | None:
-        """Describe the question about the folder, if it is open for this command and a yes would send something."""
+        """Return the offer of ignored files, if it is undecided for this command and there is something to send."""
         answer, request = self._answer, self.request
 
         def is_open(use: Use, member: Member | None) -> bool:
-            return goes(answer, "", Kind.IGNORED, use, member) is None
+            return should_send(answer, "", Kind.IGNORED, use, member) is None
 
         if request.agent is not None or request.use is Use.OTHER or is_plain_folder(self.context, self.repository):
             return None
@@ -341,7 +342,7 @@ class CloneQuestions:
                 raise question from None
         await self.request.answers.tell(await offer.store(context, self.repository, is_agreed=answer.choice != NO))
 
-    def _open_for_agents(self) -> list[str]:
+    def _unanswered_for_agents(self) -> list[str]:
         """List the agreed paths that an agent's command would get, if nobody has answered about agents."""
         request, answer, top = self.request, self._answer, self.repository.top
         if request.use is not Use.AGENTS_COMMAND or answer.agents_paths is not None:
@@ -351,7 +352,7 @@ class CloneQuestions:
 
     async def _ask_in_inbox(self, offer: _FolderOffer | None) -> NoReturn:
         """Stop an agent's command, and leave one question for its user, about the folder and the agreed paths."""
-        context, repository, paths = self.context, self.repository, self._open_for_agents()
+        context, repository, paths = self.context, self.repository, self._unanswered_for_agents()
         sentences = [f"An agent's command in {escaped_exactly(str(repository.top))} has stopped."]
         if offer:
             sentences.append(f"{offer.question().message}.")
@@ -363,7 +364,7 @@ class CloneQuestions:
 
         async def settle(is_agreed: bool) -> str:
             if paths:
-                async with changing_answer(context, repository) as answer:
+                async with edit_answer(context, repository) as answer:
                     answer.agents_paths = is_agreed
             return "; ".join(await offer.store(context, repository, is_agreed=is_agreed)) if offer else ""
 
@@ -389,17 +390,18 @@ class CloneQuestions:
 
     def may_offer_paths(self) -> bool:
         """Check whether the person is asked about secrets and local packages."""
-        may_get = self.request.use in (Use.COMMAND, Use.DELEGATE) and takes_folder(self._member)
+        may_get = self.request.use in (Use.COMMAND, Use.DELEGATE) and may_receive_ignored(self._member)
         return may_get and self.request.answers.may_offer
 
-    def _open(self, paths: Collection[str]) -> list[str]:
+    def _unanswered(self, paths: Collection[str]) -> list[str]:
         answer = self._answer
         if len(answer.asked) >= ASKED_MAX:
             return []
-        return [path for path in paths if goes(answer, path, Kind.PRIVATE, self.request.use, self._member) is None]
+        use = self.request.use
+        return [path for path in paths if should_send(answer, path, Kind.PRIVATE, use, self._member) is None]
 
     async def _ask_about_secrets(self, parts: list[Part]) -> None:
-        secrets, sizes = self._open(secrets_in(parts)), {}
+        secrets, sizes = self._unanswered(secrets_in(parts)), {}
         for path in secrets[:OFFERS_MAX]:
             with suppress(MeshError, OSError):
                 listing = Listing(self.repository.top)
@@ -420,7 +422,7 @@ class CloneQuestions:
             for_agents = not self._answer.paths
         whom = "your agents and their commands" if for_agents else "agents that you delegate to"
         question = Question(
-            _OF_PATHS[kind].format(", ".join(_named(path, sizes[path]) for path in paths)),
+            _MESSAGE_BY_KIND[kind].format(", ".join(_format_path(path, sizes[path]) for path in paths)),
             f"Send {_it_or_them(paths)} to your own machines, also for {whom}, from now on?",
             reason=kind,
             hint="add --with PATH",
@@ -431,16 +433,16 @@ class CloneQuestions:
         )
         given = self.request.answers.require(question)
         agreed = [path for path in paths if given.choice == YES or (given.choice == CHOOSE and path in given.paths)]
-        async with changing_answer(self.context, self.repository) as answer:
+        async with edit_answer(self.context, self.repository) as answer:
             if agreed and for_agents and not answer.paths and answer.agents_paths is None:
                 answer.agents_paths = True
             answer.paths = list(dict.fromkeys([*answer.paths, *agreed]))
             answer.asked = sorted({*answer.asked, *map(asked_id, (*paths, *others))})
         if self._were_sent({*paths, *others}.difference(agreed)):
-            await self.request.answers.tell(await after_no(self.context, self.repository))
+            await self.request.answers.tell(await on_declined(self.context, self.repository))
 
     def _were_sent(self, paths: Collection[str]) -> bool:
-        """Check whether a task has got one of some paths by an earlier yes; a no to any other has nothing to delete."""
+        """Check whether an earlier task got one of some paths; if not, there are no copies to delete."""
         if paths and self.request.asks_again:  # That task may be forgotten by now.
             return True
         specs = [task.spec for task in self.context.store.of_project(self.repository.project)]
@@ -450,7 +452,7 @@ class CloneQuestions:
 
 
 async def keep_paths(context: TaskContext, repository: Repository, typed: Sequence[str]) -> list[str]:
-    """Keep some paths here from now on; returns notes for the person.
+    """Withhold some paths from now on; returns notes for the user.
 
     Raises:
         Usage: One is missing. The others are kept all the same.
@@ -466,9 +468,9 @@ async def keep_paths(context: TaskContext, repository: Repository, typed: Sequen
             kept.update(f"{folder}/{path}" for path in unrecorded)
     notes = []
     if kept:
-        async with changing_answer(context, repository) as answer:
+        async with edit_answer(context, repository) as answer:
             answer.kept = sorted(kept.union(answer.kept))
-        notes = await after_no(context, repository, kept)
+        notes = await on_declined(context, repository, kept)
     if wrong:
         raise Usage(
             f"{escaped_exactly(wrong[0])} is no file or folder in or beside this work tree", hint="; ".join(notes)
@@ -486,7 +488,7 @@ def _is_inside(top: Path, path: str) -> bool:
     return {"", ".", ".."}.isdisjoint(path.removeprefix("../").split("/")) and os.path.lexists(top / path)
 
 
-def _named(path: str, size_bytes: int) -> str:
+def _format_path(path: str, size_bytes: int) -> str:
     return f"{escaped_exactly(shlex.quote(path))} ({size(size_bytes)}B)"
 
 
@@ -496,7 +498,7 @@ def _it_or_them(things: Collection[object]) -> str:
 
 async def _lacks_sandbox(context: TaskContext, worker: NodeId) -> bool:
     """Ask a machine whether it would run a command without a sandbox. Another person's never does."""
-    with trio.move_on_after(ASK_S), suppress(MeshError):
+    with trio.move_on_after(SANDBOX_QUERY_TIMEOUT_S), suppress(MeshError):
         capacity = await request_capacity(context, worker, AskCapacity(KIND_RUN, None, 1, ""))
         return bool(capacity.platform) and not capacity.has_sandbox
     return False
@@ -508,7 +510,7 @@ def _find_ports(top: Path, cwd: Path, secrets: Sequence[str]) -> list[int]:
         folders.update(upwards(os.path.relpath(cwd.resolve(), top)))
     files = {top / folder / name for folder in folders for name in SERVICE_FILES}
     contents = {file: read_plain(file, _SETTINGS_BYTES_MAX, follow=True) or b"" for file in files}
-    own = {file: one for file, one in contents.items() if file.suffix not in (".example", ".yml", ".yaml")}
+    own = {file: content for file, content in contents.items() if file.suffix not in (".example", ".yml", ".yaml")}
     ports: set[int] = set()
     for file, content in contents.items():
         ports |= service_ports_untrusted(content, () if file in own else own.values())

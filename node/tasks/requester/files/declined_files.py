@@ -26,10 +26,10 @@ from node.base.operations.caller import CallingAgent
 from node.tasks.requester.files.agent_files import find_unreadable_now
 from node.tasks.requester.files.clone_answer import CloneAnswer, load_answer
 from node.tasks.requester.files.extra_files import find_plain_folder, is_plain_folder
-from node.tasks.requester.files.file_rule import covers, waits_with_declined_option
+from node.tasks.requester.files.file_rule import is_still_allowed, waits_with_declined_option
 from node.tasks.requester.files.folder_search import search_folder
 from node.tasks.requester.files.ignored_here import list_files, list_ignored
-from node.tasks.requester.files.tracked_files import read_blob_id, read_once, tracked_lister
+from node.tasks.requester.files.tracked_files import read_blob_id, read_cached, tracked_lister
 from node.tasks.requester.files.whole_folder import FOLDER_BYTES_MAX, find_withheld, mark_of
 from node.tasks.requester.send_pack import sent_tree
 from node.tasks.state.clone_tables import pending_deletions
@@ -148,7 +148,7 @@ async def _beside_tree(
     stored, pieces = await list_stored(context.isolated_git, mirror.folder, extra.commit)
     entries = {shown_path(path): entry for path, entry in stored.items() if not is_below(path, TIMES)}
     member = context.directory.member(worker)
-    declined = await run_sync(lambda: [path for path in entries if not covers(answer, task, member, path)])
+    declined = await run_sync(lambda: [path for path in entries if not is_still_allowed(answer, task, member, path)])
     unreadable = await find_unreadable_now(context, repository, task, entries, caller)
     declined += [path for path in entries if path in unreadable]
     if declined or not extra.is_whole:
@@ -183,7 +183,7 @@ async def _find_places(
         with suppress(OSError):
             state = os.lstat(place := f"{top}/{path}")
             if state.st_size <= FOLDER_BYTES_MAX and not os.path.islink(place):
-                return stored.entries[path].endswith(f" {read_once(read_blob_id, place, state)}")
+                return stored.entries[path].endswith(f" {read_cached(read_blob_id, place, state)}")
         return False
 
     same = await run_sync(set, filter(is_same, stored.entries))

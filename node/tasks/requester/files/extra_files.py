@@ -43,31 +43,31 @@ async def open_plain_folder(
     context: TaskContext,
     cwd: Path,
     typed: Sequence[str],
-    list_doubtful: Callable[[Repository, list[str]], Awaitable[set[str]]],
+    list_needing_consent: Callable[[Repository, list[str]], Awaitable[set[str]]],
 ) -> Repository:
     """Record a folder without git in its private repository: the outermost named one that contains ``cwd``.
 
-    The files that ``list_doubtful`` selects stay untracked, so that the snapshot asks about them.
+    The files that ``list_needing_consent`` selects stay untracked, so that the snapshot asks about them.
 
     Raises:
         Usage: No such folder is named.
         Refused: It is too large, or cannot be read.
     """
     top = _outermost_folder(cwd, typed)
-    _check_content(context, top, str(top))
+    _check_safe_to_send(context, top, str(top))
     source = source_of(context, top)
     git_dir = context.private_repository(source)
     git, listing = context.own_git.for_folder(top, git_dir), Listing(top)
     async with context.locks.hold(Key(REQUESTED, context.me, TaskId(source), 1)):
-        with _explained(), context.mirrors.keeping(git_dir):
+        with _errors_as_refusals(), context.mirrors.keeping(git_dir):
             make_private_repository(git_dir)
             await trio.to_thread.run_sync(listing.add_files, await list_unignored(git, top, git_dir))
             if (repository := await find_repository(git, top)) is None:
                 raise Refused("the index of this folder is damaged", reason="git", hint=f"delete {git_dir}")
             # The id keeps the worker's mirror and caches apart from those of a repository with the same name.
             repository = replace(repository, repository_id=source)
-            doubtful = await list_doubtful(repository, list(listing.files))
-            head = await commit_folder(git, repository, listing.files.keys() - doubtful)
+            needs_consent = await list_needing_consent(repository, list(listing.files))
+            head = await commit_folder(git, repository, listing.files.keys() - needs_consent)
     return replace(repository, head=head)
 
 
@@ -91,14 +91,14 @@ def git_for(context: TaskContext, repository: Repository) -> Git:
 
 def checked_names(context: TaskContext, top: Path, cwd: Path, typed: Sequence[str]) -> list[str]:
     """Convert the paths of ``--with`` into paths from the top of the tree; raises Usage for one that cannot be sent."""
-    names = sorted({_checked_name(context, top, cwd, one) for one in typed})
+    names = sorted({_checked_name(context, top, cwd, path) for path in typed})
     if len(names) > EXTRA_PATHS_MAX:
         raise Usage(f"--with takes at most {EXTRA_PATHS_MAX} paths", hint="name a folder that contains them")
     return names
 
 
 def beyond_tree(context: TaskContext, repository: Repository, names: Sequence[str]) -> list[str]:
-    """Leave out the name of a folder without git, which is sent as the tree."""
+    """Drop ``.`` from the paths of a folder without git, since that folder is sent as the tree."""
     return [name for name in names if not (name == "." and is_plain_folder(context, repository))]
 
 
@@ -112,18 +112,18 @@ def split_attached(
     """
     others, left_bytes = [], ATTACHED_BYTES_MAX
     attached: dict[str, ConfigFile] = {}
-    for one in dict.fromkeys(typed):
-        place = Path(os.path.normpath(cwd.resolve() / one))
+    for argument in dict.fromkeys(typed):
+        place = Path(os.path.normpath(cwd.resolve() / argument))
         if not os.path.isfile(place) or (
             top and any(folder.resolve() in (top, top.parent) for folder in place.parents)
         ):
-            others.append(one)
+            others.append(argument)
             continue
-        shown = escaped_exactly(shlex.quote(one))
-        _check_content(context, place, shown)
+        shown = escaped_exactly(shlex.quote(argument))
+        _check_safe_to_send(context, place, shown)
         if not is_plain_path(name := place.name):
             raise Usage(f"--with {shown}: its name is not plain text", hint="rename it")
-        with _explained(), place.open("rb") as file:
+        with _errors_as_refusals(), place.open("rb") as file:
             data = file.read(left_bytes + 1)
         left_bytes -= len(data)
         if left_bytes < 0 or len(attached) == EXTRA_PATHS_MAX:
@@ -173,7 +173,7 @@ async def prepare_extra_files(
     extra = ExtraFiles(tuple(map(os.fsencode, all_names)), source_of(context, repository.top), is_plain_folder=is_plain)
     extra = replace(extra, lasting=lasting, is_whole=of_folder is not None)
     names = beyond_tree(context, repository, names)
-    with _explained():
+    with _errors_as_refusals():
         tops = {name.partition("/")[0] for name in names} - {".."}
         in_tree = await (_list_sources(context, snapshot, git, sent) if of_folder else list_tree(git, sent, tree, tops))
         listing = Listing(repository.top, in_tree)
@@ -212,7 +212,7 @@ async def prepare_extra_files(
 
 
 async def _list_sources(context: TaskContext, snapshot: Snapshot, git: Git, sent: Path) -> dict[str, str]:
-    """Return the line for TIMES of each file of a tree. While the indexes stay, git tells which ones need a look."""
+    """Return the line for TIMES of each file of a tree. While the indexes are unchanged, only edits are read."""
     key, unsure = (snapshot.repository.top, snapshot.indexes_ns), set(map(os.fsdecode, snapshot.unsure))
     were_unsure, lines = context.source_times.get(key, ({"."}, {}))
     paths = unsure | were_unsure
@@ -230,7 +230,7 @@ def _may_be_built(path: str) -> bool:
 
 
 async def list_again(context: TaskContext, top: Path, extra: ExtraFiles | None) -> list[str]:
-    """List the files that an earlier task's paths in a work tree stand for now."""
+    """Expand the ``--with`` paths of an earlier task into the files that they contain now."""
     listing = Listing(top)
     for name in extra.names if extra else ():
         if not name.startswith("../"):
@@ -240,11 +240,11 @@ async def list_again(context: TaskContext, top: Path, extra: ExtraFiles | None) 
 
 
 def _withhold_declined(listing: Listing, typed: set[str], declined: set[str]) -> list[str]:
-    """Take out the files whose no is nearer than a path of ``--with``; returns those that such a path contains."""
+    """Remove declined files, unless ``--with`` names them more specifically; returns those in a named folder."""
     withheld = []
     for path in sorted(listing.files) if declined else ():
         around = (path, *parents(path), ".")
-        nearest = next((one for one in around if one in typed or one in declined), None)
+        nearest = next((candidate for candidate in around if candidate in typed or candidate in declined), None)
         if nearest is not None and nearest not in typed:
             del listing.files[path]
             if not typed.isdisjoint(around):
@@ -255,7 +255,7 @@ def _withhold_declined(listing: Listing, typed: set[str], declined: set[str]) ->
 async def _withhold_private(
     listing: Listing, snapshot: Snapshot, choose: Callable[[list[str], Collection[str]], Awaitable[Choice]]
 ) -> Choice:
-    """Take out the files that lack a yes, and those that the snapshot has kept here."""
+    """Remove the private files that are not approved, and those that the snapshot has withheld."""
     for path in snapshot.withheld:
         listing.files.pop(path, None)
     paths = [path for path, state in listing.files.items() if stat.S_ISREG(state.st_mode)]
@@ -285,7 +285,7 @@ def _leads_outside(top: Path, link: str, names: Sequence[str]) -> bool:
 
 
 def source_of(context: TaskContext, top: Path) -> bytes:
-    """Name a work tree without telling its path."""
+    """Return an id for a work tree that does not reveal its path."""
     return digest(os.fsencode(top), size=16, key=context.signing_key.seed, person=b"hivemesh-with")
 
 
@@ -295,7 +295,7 @@ def is_plain_folder(context: TaskContext, repository: Repository) -> bool:
 
 
 def _outermost_folder(cwd: Path, typed: Sequence[str]) -> Path:
-    named = (Path(os.path.realpath(cwd / one)) for one in typed if one and "\0" not in one)
+    named = (Path(os.path.realpath(cwd / path)) for path in typed if path and "\0" not in path)
     if around := [folder for folder in named if cwd.resolve().is_relative_to(folder)]:
         return min(around)
     raise Usage("this folder is not in a git repository, so --with must name it too", hint="add --with .")
@@ -308,7 +308,7 @@ def _checked_name(context: TaskContext, top: Path, cwd: Path, typed: str) -> str
         raise Usage(f"--with {shown}: there is no such file or folder", hint="give its path from the current folder")
     # An absolute path may reach the tree, or the folder above it, through a link.
     for base in (top, top.parent):
-        if same := [one for one in (place, *place.parents) if one.resolve() == base]:
+        if same := [ancestor for ancestor in (place, *place.parents) if ancestor.resolve() == base]:
             place = base / place.relative_to(same[-1])
             break
     name = os.path.relpath(place, top)
@@ -321,11 +321,11 @@ def _checked_name(context: TaskContext, top: Path, cwd: Path, typed: str) -> str
         raise Usage(f"--with {shown}: git's own files are not sent", hint="--keep-dirty sends the branch and the index")
     if len(os.fsencode(name)) > EXTRA_PATH_BYTES_MAX:
         raise Usage(f"a path of --with is longer than {EXTRA_PATH_BYTES_MAX} bytes", hint="name a folder above it")
-    _check_content(context, place, shown)
+    _check_safe_to_send(context, place, shown)
     return name
 
 
-def _check_content(context: TaskContext, place: Path, shown: str) -> None:
+def _check_safe_to_send(context: TaskContext, place: Path, shown: str) -> None:
     real, data = os.path.realpath(place), os.path.realpath(context.folder.parent)
     if is_below(os.path.realpath(context.shell.home), real):
         raise Usage(f"--with {shown} would send your whole home folder", hint="name the project's folder")
@@ -344,7 +344,7 @@ def _check_no_link_in_the_way(listing: Listing, name: str) -> None:
 
 
 @contextmanager
-def _explained() -> Iterator[None]:
+def _errors_as_refusals() -> Iterator[None]:
     try:
         yield
     except GitFailed as failed:

@@ -1,4 +1,4 @@
-"""Lists the files that a path of ``--with`` stands for, with their sizes and without reading them."""
+"""Expands the paths of ``--with`` into files and their sizes, without reading them."""
 
 from __future__ import annotations
 
@@ -116,10 +116,10 @@ class Listing:
             if not stat.S_ISDIR(found.st_mode) or not (names := os.listdir(f"{self.top}/{path}")):
                 self._record(path, found)
                 continue
-            for one in names:
+            for child in names:
                 trio.from_thread.check_cancelled()
-                inner = f"{path}/{one}".removeprefix("./")
-                if one in MACHINE_BOUND or is_git_name(os.fsencode(one)):
+                inner = f"{path}/{child}".removeprefix("./")
+                if child in MACHINE_BOUND or is_git_name(os.fsencode(child)):
                     self.skipped.append(inner)
                 elif stat.S_ISDIR((state := os.lstat(f"{self.top}/{inner}")).st_mode):
                     waiting.append((inner, state))
@@ -136,9 +136,9 @@ class Listing:
         if stat.S_ISREG(found.st_mode):
             self.size_bytes += found.st_size
         if self.size_bytes > EXTRA_BYTES_MAX:
-            raise _too_much(f"{EXTRA_BYTES_MAX >> 30} GiB", path)
+            raise _limit_error(f"{EXTRA_BYTES_MAX >> 30} GiB", path)
         if len(self.files) > EXTRA_FILES_MAX:
-            raise _too_much(f"{EXTRA_FILES_MAX:,} files", path)
+            raise _limit_error(f"{EXTRA_FILES_MAX:,} files", path)
 
 
 async def list_unrecorded(git: Git, folder: Path) -> list[str]:
@@ -157,7 +157,7 @@ async def list_unrecorded(git: Git, folder: Path) -> list[str]:
     return unrecorded
 
 
-def _too_much(limit: str, path: str) -> Refused:
+def _limit_error(limit: str, path: str) -> Refused:
     return Refused(
         f"--with sends at most {limit}, and with {escaped_exactly(path)} it is more",
         reason="limit",

@@ -1,6 +1,6 @@
-"""Decides which files without a commit go with some work, and asks the person about those that have no answer.
+"""Decides which uncommitted files are sent with a task, and asks the user about undecided ones.
 
-It is the one way out for untracked files, decrypted files, hidden edits and the files of ``--with``.
+Every untracked file, decrypted file, hidden edit and file of ``--with`` passes this check.
 """
 
 from __future__ import annotations
@@ -21,11 +21,11 @@ from mesh.base.printable import escaped_exactly, first_few
 from node.base.git.repository import Repository
 from node.base.git.untracked import Choice, Uncommitted
 from node.base.operations.questions import CHOOSE, NO_ANSWERS, YES, Answer, Answers, Question
-from node.tasks.requester.files.clone_answer import CloneAnswer, after_no, asked_id, changing_answer, load_answer
+from node.tasks.requester.files.clone_answer import CloneAnswer, asked_id, edit_answer, load_answer, on_declined
 from node.tasks.requester.files.clone_options import agreed_paths
 from node.tasks.requester.files.denied_paths import Denial, denied_in_request
 from node.tasks.requester.files.extra_files import checked_names, git_for
-from node.tasks.requester.files.file_rule import has_yes, takes_folder
+from node.tasks.requester.files.file_rule import is_approved, may_receive_ignored
 from node.tasks.requester.files.find_private import PrivateFile, find_copies, find_private, is_database_folder
 from node.tasks.requester.files.ignored_here import has_secret_name, list_ignored
 from node.tasks.requester.files.private_files import Origin, is_private_path
@@ -37,7 +37,7 @@ from node.tasks.state.context import TaskContext
 from node.tasks.state.left_output import parents
 
 ANSWERED_MAX = 5_000
-"""Files of a clone whose yes is stored; beyond that, a yes is for one task."""
+"""Files of a clone whose approval is stored; beyond that, an approval covers one task."""
 PICKED_MAX = 12
 """Files of one question that a person can answer one by one."""
 NAMED_MAX = 5
@@ -74,7 +74,7 @@ class FileConsent:
         return load_answer(self.context.store, self.repository)
 
     def list_declined(self) -> list[str]:
-        """List the paths with a no that ``--with`` does not name."""
+        """List the declined paths that ``--with`` does not name."""
         return [path for path in self._answer.withheld if path not in self.named]
 
     async def choose_tree(self, files: Uncommitted) -> Choice:
@@ -88,7 +88,7 @@ class FileConsent:
         choice = await self._choose(origins, files.unrecorded, files.list_ignored)
         return Choice(withheld | choice.withheld, choice.private)
 
-    async def choose_further(
+    async def choose_extra(
         self, paths: Iterable[str], unrecorded: Collection[str], ignored: Sequence[str], left_out: Collection[str]
     ) -> Choice:
         """Decide on the files of ``--with``, given the ignored paths and those that the snapshot has ``left_out``."""
@@ -110,23 +110,23 @@ class FileConsent:
         return await self._choose(origins, unrecorded, read_ignored, left_out)
 
     async def confirm(self, names: Collection[str]) -> None:
-        """Require a yes for the private files of a snapshot that was taken for another machine."""
+        """Require approval for the private files of a snapshot that was taken for another machine."""
         answer = self._answer
         files = {name: PrivateFile(name) for name in names}
-        unanswered = {name: file for name, file in files.items() if not self._verdict(answer, name, file)}
+        unanswered = {name: file for name, file in files.items() if not self._stored_decision(answer, name, file)}
         if unanswered and await self._ask(unanswered):
             raise self._question(dict.fromkeys(unanswered, "")).as_refusal()
 
-    async def list_doubtful(self, paths: list[str]) -> set[str]:
+    async def list_needing_consent(self, paths: list[str]) -> set[str]:
         """Select the files of a folder without git that must not count as committed, so that they get a decision."""
         top = self.repository.top
         answer = self._answer
         ignored = await list_ignored(git_for(self.context, self.repository), self.context.own_git, top)
-        doubtful = {path for path in paths if answer.withholds(path)}
-        doubtful.update(await self._find_denials(paths))
-        origins = {path: Origin.UNTRACKED for path in paths if path not in doubtful}
+        selected = {path for path in paths if answer.withholds(path)}
+        selected.update(await self._find_denials(paths))
+        origins = {path: Origin.UNTRACKED for path in paths if path not in selected}
         nothing = TrackedFiles(str(top), lambda *_: b"")
-        return doubtful.union(await self._find(origins, [], ignored, list(doubtful), lambda: nothing))
+        return selected.union(await self._find(origins, [], ignored, list(selected), lambda: nothing))
 
     async def _choose(
         self,
@@ -139,7 +139,7 @@ class FileConsent:
         if not paths:
             return Choice()
         answer = self._answer
-        is_named = await run_sync(self._named_test)
+        is_named = await run_sync(self._named_predicate)
         withheld = {path: DECLINED for path in unrecorded if answer.withholds(path) and not is_named(path)}
         withheld |= dict.fromkeys(await self.keep_denied([path for path in paths if path not in withheld]), DENIED)
         others = {path for path in paths if path not in withheld and not is_named(path)}
@@ -152,7 +152,7 @@ class FileConsent:
         private = await self._find(origins, unrecorded, await read_ignored(), staying, tracked)
         unanswered = {}
         for path, file in private.items():
-            verdict = self._verdict(answer, path, file)
+            verdict = self._stored_decision(answer, path, file)
             if verdict is False:
                 withheld[path] = DECLINED
             elif verdict is None and (file.is_log or _is_secret_in_agreed_folder(answer, path)):
@@ -164,8 +164,8 @@ class FileConsent:
         keys = {self._key(path, file) for path, file in private.items() if path not in withheld}
         return Choice(withheld, tuple(sorted(keys)))
 
-    def _named_test(self) -> Callable[[str], bool]:
-        """Return the test for a file that is named itself, or whose named folder is private as a whole. It blocks."""
+    def _named_predicate(self) -> Callable[[str], bool]:
+        """Return a predicate for files that are named themselves, or by a wholly private folder. It blocks."""
         whole = set()
         for name in self.named:
             is_database = is_database_folder(self.repository.top / name)
@@ -184,15 +184,15 @@ class FileConsent:
         withheld: list[str],
         tracked: Callable[[], TrackedFiles],
     ) -> dict[str, PrivateFile]:
-        """Find the private files, and the copies of all that stay here as long as nobody says yes."""
+        """Find the private files, and the copies of all files that are withheld unless approved."""
         top = self.repository.top
         answer = self._answer
         declined = self.list_declined()
 
         def find() -> dict[str, PrivateFile]:
             private = find_private(top, origins, unrecorded, tracked)
-            staying = [path for path, file in private.items() if not self._verdict(answer, path, file)]
-            is_named = self._named_test()
+            staying = [path for path, file in private.items() if not self._stored_decision(answer, path, file)]
+            is_named = self._named_predicate()
             sent = [name for name in self.named if is_named(f"{name}/") or not os.path.isdir(top / name)]
             sent += [path for path in private if path not in staying]
             parts = list_parts(top, ignored, sent, declined, tracked)
@@ -203,17 +203,17 @@ class FileConsent:
         return await run_sync(find)
 
     def _key(self, path: str, file: PrivateFile) -> str:
-        """Name a file as a stored yes does."""
+        """Return the key under which a file's approval is stored."""
         if file.kind:
             for folder in parents(path):
                 if folder in self.named:
                     return f"{folder}/ ({file.kind})"
         return file.unit
 
-    def _verdict(self, answer: CloneAnswer, path: str, file: PrivateFile) -> bool | None:
+    def _stored_decision(self, answer: CloneAnswer, path: str, file: PrivateFile) -> bool | None:
         """Return the stored answer about a private file, which may stem from the question about ignored ones."""
         key = self._key(path, file)
-        if all(has_yes(answer, key, member) for member in self.members):
+        if all(is_approved(answer, key, member) for member in self.members):
             return True
         for around in (path, *parents(path)):
             if around in answer.paths or around in answer.private or around in self.named:
@@ -223,22 +223,22 @@ class FileConsent:
         return None
 
     async def _ask(self, files: Mapping[str, PrivateFile]) -> list[str]:
-        """Ask about some private files, store the answer, and return the paths that stay here."""
+        """Ask about some private files, store the answer, and return the declined paths."""
         causes = {file.unit: file.cause for file in files.values()}
         kinds = {self._key(path, file) for path, file in files.items()}.difference(causes)
         question = self._question(causes, sorted(kinds))
         given = self.answers.require(question)
         agreed = _picked(given, causes)
         # A confirmation that is given in advance shows nobody the question, so it is for this task alone.
-        if self._is_lasting() and question.question["digest"] in self.answers.given:
+        if self._is_persistent() and question.question["digest"] in self.answers.given:
             keys = [self._key(path, file) for path, file in files.items() if file.unit in agreed]
             await self._store(keys, [unit for unit in causes if unit not in agreed])
         elif given.choice != YES and not self.answers.may_store:
             raise question.as_refusal()
         return [path for path, file in files.items() if file.unit not in agreed]
 
-    def _is_lasting(self) -> bool:
-        """Another person's machine gets a private file only by a yes for that task."""
+    def _is_persistent(self) -> bool:
+        """Check whether the answer is stored. For another person's machine, an approval covers one task."""
         return self.answers.may_store and all(member and member.mine for member in self.members)
 
     def _question(self, causes: Mapping[str, str], kinds: Sequence[str] = ()) -> Question:
@@ -246,8 +246,8 @@ class FileConsent:
         shown = [escaped_exactly(unit) + (f" ({cause})" if cause else "") for unit, cause in causes.items()]
         them = "it" if len(units) == 1 else "them"
         prompt = f"Send {them} this time?"
-        if self._is_lasting():
-            machines = "own machines" if all(map(takes_folder, self.members)) else "own machines and workers"
+        if self._is_persistent():
+            machines = "own machines" if all(map(may_receive_ignored, self.members)) else "own machines and workers"
             prompt = f"Send {them} to your {machines} from now on, also for agents?"
             if kinds:
                 prompt = f"A yes also covers later ones: {first_few(kinds, NAMED_MAX, escaped_exactly)}. {prompt}"
@@ -266,15 +266,15 @@ class FileConsent:
         )
 
     async def _store(self, agreed: Collection[str], declined: Collection[str]) -> None:
-        covers_workers = not all(map(takes_folder, self.members))
-        async with changing_answer(self.context, self.repository) as answer:
+        covers_workers = not all(map(may_receive_ignored, self.members))
+        async with edit_answer(self.context, self.repository) as answer:
             if len(answer.private) + len(agreed) <= ANSWERED_MAX:
                 answer.private |= dict.fromkeys(agreed, covers_workers)
             # A no for a worker leaves the yes for the person's own machines.
             declined = [path for path in declined if path not in answer.private and path not in answer.paths]
             answer.declined += declined
         if declined:
-            await self.answers.tell(await after_no(self.context, self.repository, declined))
+            await self.answers.tell(await on_declined(self.context, self.repository, declined))
 
     async def _find_denials(self, paths: list[str]) -> Mapping[str, Denial]:
         if self.find_denied is None or not paths:
@@ -282,14 +282,14 @@ class FileConsent:
         return await run_sync(self.find_denied, paths)
 
     async def keep_denied(self, paths: list[str]) -> list[str]:
-        """Select the paths that stay here for a denial; raises the question about those that only bind tools."""
+        """Select the paths that a denial withholds; raises a question about denials that only bind tools."""
         denials = await self._find_denials(paths)
         answer = self._answer
         unanswered = defaultdict[str, list[str]](list)
         for path, denial in denials.items():
             if not (denial.binds_commands or path in answer.despite_denial):
                 unanswered[denial.text].append(path)
-        if self.answers.may_offer and self._is_lasting():
+        if self.answers.may_offer and self._is_persistent():
             for text, asked in unanswered.items():
                 if len(answer.despite_denial) + len(asked) <= ANSWERED_MAX:
                     answer = await self._ask_about_denial(text, asked)
@@ -310,7 +310,7 @@ class FileConsent:
             pick="send" if can_pick else None,
         )
         agreed = _picked(self.answers.require(question), paths)
-        async with changing_answer(self.context, self.repository) as answer:
+        async with edit_answer(self.context, self.repository) as answer:
             answer.despite_denial |= {path: path in agreed for path in paths}
         return answer
 
@@ -344,14 +344,14 @@ def member_or_me(context: TaskContext, node: NodeId) -> Member | None:
 
 
 def list_fleet(context: TaskContext, repository: Repository) -> list[Member]:
-    """List the machines that work can reach whose machine is chosen later, as for a job."""
+    """List the machines that may get work whose machine is chosen later, such as a job."""
     excluded = excluded_machines(context, repository)
     others = [member for member in context.directory.members() if member.is_in_fleet and member.node not in excluded]
     return [context.directory.me, *(member for member in others if {"member", "worker"} & member.roles)]
 
 
 def _is_secret_in_agreed_folder(answer: CloneAnswer, path: str) -> bool:
-    """Check for a key in an ignored folder that goes with every task; the yes to that folder was none to the key."""
+    """Check for a key in an approved ignored folder; the folder's approval does not cover the key."""
     return not path.startswith("../") and has_secret_name(path) and not set(answer.paths).isdisjoint(parents(path))
 
 

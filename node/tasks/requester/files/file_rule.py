@@ -1,4 +1,4 @@
-"""Decides whether a path goes with a task, from the clone's answer, the kind of task and the machine. No I/O."""
+"""Decides whether a path is sent with a task, from the clone's answer, the kind of task and the machine. No I/O."""
 
 from __future__ import annotations
 
@@ -30,27 +30,27 @@ class Kind(Enum):
 
     IGNORED = auto()
     PRIVATE = auto()
-    """A secret or a local package, which goes only after a yes to its name."""
+    """A secret or a local package, which is sent only if approved by name."""
 
 
-def takes_folder(member: Member | None) -> bool:
-    """Check for one of the owner's lasting members, the only machines that get ignored files by the answer."""
+def may_receive_ignored(member: Member | None) -> bool:
+    """Check for one of the owner's permanent members, the only machines that get ignored files by the answer."""
     if member is None or not (member.is_in_fleet and "member" in member.roles):
         return False
     return not member.is_ephemeral
 
 
-def goes(
+def should_send(
     answer: CloneAnswer, path: str, kind: Kind, use: Use, member: Member | None, *, has_denials: bool = False
 ) -> bool | None:
-    """Return whether a path is sent; None if a yes would send it, and nobody has answered.
+    """Return whether a path is sent; None if that needs an approval, and nobody has answered yet.
 
-    A folder has a final slash, and the empty path stands for the folder as it is. ``has_denials`` says that a delegated
+    A folder has a final slash, and the empty path stands for all ignored files. ``has_denials`` says that a delegated
     agent may not read a file of its task, which a build could contain.
     """
     if answer.withholds(path):
         return False
-    if use is Use.OTHER or member is None or not takes_folder(member):
+    if use is Use.OTHER or member is None or not may_receive_ignored(member):
         return False
     if kind is Kind.PRIVATE:
         for_use = answer.agents_paths if use is Use.AGENTS_COMMAND else True
@@ -70,14 +70,14 @@ def goes(
     return for_commands if for_agents else for_agents
 
 
-def has_yes(answer: CloneAnswer, name: str, member: Member | None) -> bool:
-    """Check that a private file of the tree or of ``--with`` may go to a machine."""
+def is_approved(answer: CloneAnswer, name: str, member: Member | None) -> bool:
+    """Check that a private file of the tree or of ``--with`` is approved for a machine."""
     if name not in answer.private or member is None or not member.mine:
         return False
-    return answer.private[name] or takes_folder(member)
+    return answer.private[name] or may_receive_ignored(member)
 
 
-def covers(answer: CloneAnswer, task: Task, member: Member | None, path: str) -> bool:
+def is_still_allowed(answer: CloneAnswer, task: Task, member: Member | None, path: str) -> bool:
     """Check that an extra file of a stored task has not been declined for a machine."""
     extra = task.spec.extra_files
     assert extra is not None
@@ -90,11 +90,11 @@ def covers(answer: CloneAnswer, task: Task, member: Member | None, path: str) ->
     if task.spec.agent:
         use = Use.DELEGATE
     # It had a yes, and is without an answer only while --ask-setup asks again.
-    return goes(answer, path, Kind.PRIVATE if around else Kind.IGNORED, use, member) is not False
+    return should_send(answer, path, Kind.PRIVATE if around else Kind.IGNORED, use, member) is not False
 
 
 def waits_with_declined_option(answer: CloneAnswer, task: Task) -> bool:
-    """Check for a task that has not started, and has ``--auto`` or ports by a yes that has become a no."""
+    """Check for a task that has not started, and has ``--auto`` or ports by an approval that was revoked."""
     access = task.spec.access
     if task.final or task.started_ms is not None or task.spec.step:  # A job may have its own --auto.
         return False

@@ -1,4 +1,4 @@
-"""Words what a folder that is sent as it is has gained, and what it lacks."""
+"""Formats notes on added and omitted ignored files."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ from stat import S_ISDIR
 from mesh.base.printable import escaped_exactly, first_few, truncate
 from mesh.base.recent import put_newest
 from node.base.git.repository import Repository
-from node.tasks.requester.files.clone_answer import first_named
+from node.tasks.requester.files.clone_answer import record_reported_paths
 from node.tasks.requester.files.file_consent import DENIED, UNNAMED
 from node.tasks.requester.files.ignored_here import settings_first
 from node.tasks.requester.files.private_files import is_log
@@ -76,7 +76,7 @@ def not_sent_notes(task: Task) -> list[str]:
 
 
 def reason_of(path: str, left_out: Mapping[str, str]) -> str:
-    """Say why a path is left out; for a generated folder, which file keeps it here."""
+    """Return why a path is omitted; for a generated folder, the withheld file that causes it."""
     if left_out[path] == PARTIAL and path.endswith("/"):
         for inner, why in sorted(left_out.items()):
             if inner.startswith(path) and why in WITHHELD and inner != path:
@@ -84,22 +84,24 @@ def reason_of(path: str, left_out: Mapping[str, str]) -> str:
     return left_out[path]
 
 
-async def first_sent(store: TaskStore, repository: Repository, parts: Sequence[Part]) -> list[str]:
-    """Return the sent paths that are new to a clone. A new folder stands for its files; a build is no news."""
+async def record_new_sent_paths(store: TaskStore, repository: Repository, parts: Sequence[Part]) -> list[str]:
+    """Record some sent paths, and return the new ones to report: a new folder as one path, and no builds."""
     # A folder whose files all stay here arrives empty, which is no news.
-    parts = [part for part in parts if not (part.left_out and all(S_ISDIR(one.st_mode) for one in part.files.values()))]
+    parts = [
+        part for part in parts if not (part.left_out and all(S_ISDIR(state.st_mode) for state in part.files.values()))
+    ]
     parts = [part for part in parts if not (part.is_build or part.is_generated)]
     roots = {part.root for part in parts if part.files and part.root.endswith("/")}
     paths = roots.union(*(part.files for part in parts))
     unseen = paths - _last_sent.get(repository.top, set())
     put_newest(_last_sent, repository.top, paths, _TREES_MAX)
-    new = await first_named(store, repository, sorted(unseen))
+    new = await record_reported_paths(store, repository, sorted(unseen))
     folders = roots.intersection(new)
     return [path for path in new if path in folders or not is_among(path, folders)]
 
 
 def mentioned_hint(not_sent: Sequence[NotSent], output: str, start: str) -> str:
-    """Name the left-out paths that the output of a failed command mentions; empty without one."""
+    """Return a hint about the omitted paths that a failed command's output mentions; empty without one."""
     reasons = {}
     for row in not_sent:
         name = os.path.basename(row.path.removesuffix("/"))
@@ -116,8 +118,8 @@ def mentioned_hint(not_sent: Sequence[NotSent], output: str, start: str) -> str:
     return f"{hint}; add {' '.join(advised)}" if advised else hint
 
 
-def is_news_in_folder(difference: Difference, left_out: Mapping[str, str]) -> bool:
-    """Rule out what the worker makes itself, and a build that it has kept up to date."""
+def is_worth_reporting(difference: Difference, left_out: Mapping[str, str]) -> bool:
+    """Check a difference; files that the worker makes itself, and builds that it has updated, do not count."""
     if difference.kind == "not_sent":
         return is_among(difference.path, {path for path, why in left_out.items() if why in WITHHELD})
     return not (difference.kind == "changed_there" and is_build_output(difference.path))

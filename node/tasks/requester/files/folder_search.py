@@ -48,7 +48,7 @@ async def search_folder(
 async def search_readable(
     context: TaskContext, repository: Repository, request: RunRequest, ignored: Sequence[str], sent: Collection[str]
 ) -> list[Part]:
-    """Search them for an agent, and withhold those that it may not read."""
+    """Search the ignored files for an agent, and withhold those that it may not read."""
     parts = await search_folder(context, repository, ignored, sent, denied=request.unreadable)
     paths = [path for part in parts for path in part.files]
     if denied := await find_unreadable(context, repository, request, paths):
@@ -82,7 +82,7 @@ async def _has_this_system(context: TaskContext, worker: NodeId) -> bool:
 
 
 def can_be_sent(context: TaskContext, top: Path, path: str) -> bool:
-    """Check that a yes would neither send a link's target nor make every later task fail."""
+    """Check that approving a path would neither send a link's target nor make every later task fail."""
     try:
         return bool(checked_names(context, top, top, usable_paths(top, [path])[0]))
     except MeshError:

@@ -84,7 +84,7 @@ def settings_first(path: str) -> tuple[bool, bool, int, str]:
 
 
 def artifact_test(unsent: Files, patterns: Sequence[str], start: bytes) -> Callable[[str], bool]:
-    """Return the test of whether ``--artifact``, given in a folder, matches a file or all of an ignored folder."""
+    """Return a predicate for whether ``--artifact``, given in a folder, matches a file or a whole ignored folder."""
     if patterns:
         with suppress(ValueError):  # The run names an invalid pattern.
             matches = matcher(from_top(patterns, start))

@@ -1,4 +1,4 @@
-"""Merges two answers of one clone, as a migration or a restore finds them. Every no wins. No I/O."""
+"""Merges two answers of one clone, for a migration or a restore. Every refusal wins. No I/O."""
 
 from __future__ import annotations
 
@@ -7,8 +7,8 @@ from copy import deepcopy
 from node.tasks.requester.files.clone_answer import BUILD_NO, CloneAnswer, asked_id
 
 
-def with_noes(answer: CloneAnswer, other: CloneAnswer) -> CloneAnswer:
-    """Return an answer with every no of another. A yes that only the other has may have been taken back, so it ends."""
+def merge_refusals(answer: CloneAnswer, other: CloneAnswer) -> CloneAnswer:
+    """Add the refusals of another answer. An approval that only the other has may be revoked, so it is dropped."""
     merged = deepcopy(answer)
     for option in ("install", "as_me", "auto", "agents_paths"):
         if getattr(other, option) is False:

@@ -78,10 +78,10 @@ def _dependencies(top: Path, manifests: list[str]) -> list[str]:
             path = os.path.relpath(os.path.join(top, folder, named), top) if named.isprintable() else ""
             if path not in found and _is_sibling_package(top, path):
                 found.add(path)
-                waiting += [f"{path}/{one}" for one in _PACKAGE_FILES if _MANIFEST.search(one)]
+                waiting += [f"{path}/{candidate}" for candidate in _PACKAGE_FILES if _MANIFEST.search(candidate)]
     # A member of a workspace inherits from the manifest at the top of its repository.
     tops = {"/".join(path.split("/")[:2]) for path in found}
-    return sorted(found | {one for one in tops if _is_sibling_package(top, one)})
+    return sorted(found | {candidate for candidate in tops if _is_sibling_package(top, candidate)})
 
 
 def _is_sibling_package(top: Path, path: str) -> bool:

@@ -1,6 +1,6 @@
-"""The judge of files whose content is in no commit: which are private, and so need a yes of their own.
+"""Classifies uncommitted files as private or not. A private file needs its own approval.
 
-Private are secrets, databases, dumps, state, logs and archives. The judge weighs where a file stands. What git ignores
+Private are secrets, databases, dumps, state, logs and archives. The file's status in git matters. What git ignores
 was kept out of the repository on purpose, while most other new files are source code on its way into a commit.
 """
 
@@ -60,7 +60,7 @@ _OVERLAP_BYTES = 16_000
 
 
 class Origin(Enum):
-    """The places where a file without a commit can stand."""
+    """The status of an uncommitted file, which decides how strictly it is classified."""
 
     UNTRACKED = auto()
     """Nothing says that it is meant to stay out of git; also a file beside the repository."""
@@ -81,7 +81,7 @@ class Private(Enum):
 
 
 def is_private_path(path: str, origin: Origin, *, is_folder: bool = False) -> bool:
-    """Judge a path by its names alone."""
+    """Classify a path by its names alone."""
     if origin is Origin.UNTRACKED:
         return _is_untracked_private(path)
     if has_private_name(path, is_folder=is_folder):
@@ -90,12 +90,12 @@ def is_private_path(path: str, origin: Origin, *, is_folder: bool = False) -> bo
     return origin is not Origin.BUILT and any(has_private_name(folder, is_folder=True) for folder in parents(path))
 
 
-def judge(path: str, content: bytes, origin: Origin) -> Private | None:
+def classify(path: str, content: bytes, origin: Origin) -> Private | None:
     """Return the reason for which a file is private, or None."""
     name = os.path.basename(path)
     if origin is Origin.UNTRACKED:
         if _TEST.search(path):
-            return _judge_test_file(path, content)
+            return _classify_test_file(path, content)
         if name == ".npmrc":  # A project's own often has only plain settings.
             return Private.BY_CONTENT if holds_login(content) else None
         is_code = is_source(path)
@@ -116,8 +116,8 @@ def judge(path: str, content: bytes, origin: Origin) -> Private | None:
     return None
 
 
-def _judge_test_file(path: str, content: bytes) -> Private | None:
-    """Judge a file of the tests, whose keys are made up, and whose rows, logs and archives are samples."""
+def _classify_test_file(path: str, content: bytes) -> Private | None:
+    """Classify a test file, whose keys are made up, and whose rows, logs and archives are samples."""
     name = os.path.basename(path)
     if _SOURCE.search(name):
         return None
@@ -150,7 +150,7 @@ def is_database(path: str, content: bytes) -> bool:
 
 
 def _is_untracked_private(path: str) -> bool:
-    """Leave out the names that only count for an ignored file: those of code, and of editors' and agents' files."""
+    """Check an untracked file's name. Names of code, and of editors' and agents' files, count only if ignored."""
     if is_source(path):
         return is_home_secret(path)
     name = os.path.basename(path)

@@ -1,4 +1,4 @@
-"""Tells the secrets of a private file from its plain settings, which code may mention. No I/O."""
+"""Separates the secrets in a private file from its plain settings, which code may mention. No I/O."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Finds the history and the very files that a worker has from earlier tasks.
+"""Finds the history and the file versions that a worker already has from earlier tasks.
 
 A snapshot is taken before the worker can be asked, and nobody is asked about a file again.
 """
@@ -63,7 +63,7 @@ class SentFiles:
         return await self._unchanged(trees, {path: path for path in paths})
 
     async def in_extra_files(self, mirror: Path, paths: Collection[str]) -> set[str]:
-        """Do the same for the files of ``--with``, which a mirror keeps."""
+        """Return those of some ``--with`` files that an earlier task had with their present content."""
         extras = (task.spec.extra_files for task in self._started())
         trees = {extra.commit: mirror for extra in extras if extra and extra.commit}
         return await self._unchanged(trees, {stored_path(path): path for path in paths})

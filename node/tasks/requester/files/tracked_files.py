@@ -33,32 +33,32 @@ _last: dict[tuple[Path, int], TrackedFiles] = {}
 
 
 def version_of(state: os.stat_result) -> Hashable:
-    """Return what changes with a file's content. A second write may leave the times of a recent file as they are."""
+    """Return a cache key for a file's content. A recent file is not cached: a second write may keep its times."""
     now_ns = time.time_ns()
     if state.st_ctime_ns >= now_ns - SETTLED_NS:
         return now_ns
     return state.st_mode, state.st_ino, state.st_mtime_ns, state.st_ctime_ns
 
 
-def read_once(read: Callable[..., _Result], place: str, state: os.stat_result, *more: Hashable) -> _Result:
+def read_cached(read: Callable[..., _Result], place: str, state: os.stat_result, *more: Hashable) -> _Result:
     """Return ``read(place, size, *more)``, and call it only once for each version of a file."""
-    return _remembered(version_of(state), read, place, state.st_size, *more)  # type: ignore[no-any-return]
+    return _cached_result(version_of(state), read, place, state.st_size, *more)  # type: ignore[no-any-return]
 
 
 @lru_cache(VERDICTS_MAX)
-def _remembered(version: Hashable, read: Callable[..., Any], *arguments: Hashable) -> Any:
+def _cached_result(version: Hashable, read: Callable[..., Any], *arguments: Hashable) -> Any:
     return read(*arguments)
 
 
 def blob_id(content: bytes) -> str:
-    """Return git's id of some content; empty for one that says nothing, such as ``{}``."""
+    """Return git's id of some content; empty for trivial content, such as ``{}``."""
     if not content.strip(b"{}[] \t\r\n"):
         return ""
     return object_id("blob", content, sha256=False)
 
 
 def read_blob_id(place: str, size_bytes: int) -> str:
-    """Do the same for the start of a file, or of a link's target."""
+    """Return git's id of the start of a file, or of a link's target."""
     return blob_id(read_plain(place, size_bytes, follow=True) or b"")
 
 
@@ -89,19 +89,19 @@ class TrackedFiles:
         namesakes = [other for other in self.by_name.get(os.path.basename(path), ()) if other not in self.withheld]
         if not (namesakes or by_any_name):
             return False
-        own_id = read_once(read_blob_id, f"{self._top}/{path}", state)
+        own_id = read_cached(read_blob_id, f"{self._top}/{path}", state)
         if by_any_name and own_id in self.ids:
             return True
         for namesake in namesakes:
             with suppress(OSError):
                 other = os.lstat(place := f"{self._top}/{namesake}")
                 is_alike = other.st_size == state.st_size and not os.path.islink(place)
-                if is_alike and read_once(read_blob_id, place, other) == own_id:
+                if is_alike and read_cached(read_blob_id, place, other) == own_id:
                     return True
         return False
 
     def lacking(self, values: Iterable[bytes]) -> set[bytes]:
-        """Return those of some values of one line that no tracked file has."""
+        """Return those of some single-line values that occur in no tracked file."""
         new = sorted(value for value in values if value not in self._has_value)[:_ASKED_MAX]
         if new:
             found = self._run_git(["grep", "--cached", "--no-color", "-IFoh", "-f", "-"], b"\n".join(new))

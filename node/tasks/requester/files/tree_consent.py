@@ -11,13 +11,13 @@ from node.base.git.untracked import Declined
 from node.base.operations.questions import Answers, Question
 from node.base.peers.machine_names import title
 from node.base.system.remove import remove_folder
-from node.tasks.requester.files.clone_answer import after_no, changing_answer
+from node.tasks.requester.files.clone_answer import edit_answer, on_declined
 from node.tasks.requester.files.file_consent import FileConsent
 from node.tasks.state.context import TaskContext
 
 
 async def agreed_snapshot(consent: FileConsent, sent: Path, take: Callable[..., Awaitable[Snapshot]]) -> Snapshot:
-    """Call ``take_snapshot``, with its other arguments in ``take``, without the files that have a no or get one now."""
+    """Take a snapshot by calling ``take``, and repeat that without the files that the user declines meanwhile."""
     answers = consent.answers
     while True:
         withheld = consent.list_declined()
@@ -26,14 +26,14 @@ async def agreed_snapshot(consent: FileConsent, sent: Path, take: Callable[..., 
         except Declined as declined:
             if set(declined.paths) <= {*withheld, *consent.named} or not answers.may_store:
                 raise
-            async with changing_answer(consent.context, consent.repository) as answer:
+            async with edit_answer(consent.context, consent.repository) as answer:
                 answer.declined += declined.paths
-            await answers.tell(await after_no(consent.context, consent.repository, declined.paths))
+            await answers.tell(await on_declined(consent.context, consent.repository, declined.paths))
             await remove_folder(sent)
 
 
 async def check_setup(context: TaskContext, setup: bytes, answers: Answers, *, yes: bool) -> None:
-    """Require a yes once for each content of a setup script: it runs unasked, and the clone may be a fresh one."""
+    """Require approval once for each version of a setup script, since it runs automatically, also in a new clone."""
     if not setup or context.store.has_agreed_setup(setup):
         return
     message = (
@@ -46,9 +46,9 @@ async def check_setup(context: TaskContext, setup: bytes, answers: Answers, *, y
     await context.store.agree_setup(setup)
 
 
-def check_strangers(workers: Iterable[Member], answers: Answers, hint: str) -> None:
-    """Require a yes before files go to another person's machine."""
-    strangers = dict.fromkeys(f"{title(one)} belongs to {one.owner_name}" for one in workers if not one.mine)
-    if strangers:
-        message = f"{', '.join(strangers)}, and this would send your files there."
+def confirm_other_owners(workers: Iterable[Member], answers: Answers, hint: str) -> None:
+    """Require confirmation before files are sent to another person's machine."""
+    others = dict.fromkeys(f"{title(worker)} belongs to {worker.owner_name}" for worker in workers if not worker.mine)
+    if others:
+        message = f"{', '.join(others)}, and this would send your files there."
         answers.confirm(Question(message, "Send it?", reason="needs_yes", hint=hint, about=[message]))

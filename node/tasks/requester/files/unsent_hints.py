@@ -17,7 +17,7 @@ from node.base.config.sandbox_paths import is_below
 from node.base.git.repository import find_repository
 from node.base.system.files import read_plain
 from node.base.system.tree_paths import TreePaths
-from node.tasks.requester.files.clone_answer import changing_answer, is_first_note, load_answer
+from node.tasks.requester.files.clone_answer import edit_answer, is_first_note, load_answer
 from node.tasks.requester.files.folder_notes import mentioned_hint
 from node.tasks.requester.files.path_dependencies import find_dependencies
 from node.tasks.state.builds import is_configured_build
@@ -77,7 +77,7 @@ async def unsent_hint(context: TaskContext, task: Task) -> str:
 
 
 async def sandbox_tip(context: TaskContext, task: Task) -> str:
-    """Say once for each clone that the sandbox may be the cause of a failure that shows refused access."""
+    """Return a tip about the sandbox, once for each clone, if a failed command's output shows refused access."""
     output = _output_to_explain(context, task)
     is_explained = task.reason not in ("", "exit") or "--as-me" in task.detail
     if output is None or is_explained or not task.caps.sandbox or task.spec.cluster or _names_own_path(task):
@@ -94,7 +94,7 @@ def _names_own_path(task: Task) -> bool:
 
 
 async def take_as_me_offer(context: TaskContext, task: Task) -> bool:
-    """Return True once for each clone, if a command has failed for a cause that only ``--as-me`` mends.
+    """Return True once for each clone, if a command has failed for a cause that only ``--as-me`` fixes.
 
     The answer counts as no until the next run brings a yes.
     """
@@ -107,7 +107,7 @@ async def take_as_me_offer(context: TaskContext, task: Task) -> bool:
     with suppress(MeshError):  # The task's own result must reach the person, with or without an offer.
         repository = await find_repository(context.own_git, Path(os.fsdecode(task.origin)))
         if repository is not None and load_answer(context.store, repository).as_me is None:
-            async with changing_answer(context, repository) as answer:
+            async with edit_answer(context, repository) as answer:
                 answer.as_me = False
             return True
     return False
@@ -118,9 +118,9 @@ async def _unsent_sibling(context: TaskContext, task: Task, top: Path, clues: Cl
     sent = task.spec.extra_files.names if task.spec.extra_files else []
     unsent = await run_sync(lambda: list(_siblings(top, os.fsdecode(task.spec.folder), clues)))
     for path in await find_dependencies(context.own_git, top):
-        if task.reason == "setup" or _names_package(clues, path) or any(is_below(path, one) for one in unsent):
+        if task.reason == "setup" or _names_package(clues, path) or any(is_below(path, folder) for folder in unsent):
             unsent.insert(0, path)
-    return next((path for path in unsent if not any(is_below(path, one) for one in sent)), "")
+    return next((path for path in unsent if not any(is_below(path, folder) for folder in sent)), "")
 
 
 def _siblings(top: Path, start: str, clues: Clues) -> Iterator[str]:
@@ -137,7 +137,7 @@ def _siblings(top: Path, start: str, clues: Clues) -> Iterator[str]:
 
 def _names_package(clues: Clues, path: str) -> bool:
     name = os.path.basename(path).replace("-", "_")
-    return any(name in re.split(r"[/.]", one.replace("-", "_")) for one in clues.paths)
+    return any(name in re.split(r"[/.]", clue.replace("-", "_")) for clue in clues.paths)
 
 
 def _first_defined(file: Path, names: Collection[str]) -> str:

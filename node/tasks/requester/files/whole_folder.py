@@ -1,4 +1,4 @@
-"""Chooses the ignored files that go with a folder that is sent as it is. No link is followed."""
+"""Scans a work tree's ignored files, and chooses those that are sent. No link is followed."""
 
 from __future__ import annotations
 
@@ -23,11 +23,11 @@ from node.tasks.requester.files.private_files import (
     DATABASE_MARKS,
     Origin,
     Private,
+    classify,
     has_private_name,
     is_private_path,
-    judge,
 )
-from node.tasks.requester.files.tracked_files import TrackedFiles, read_once
+from node.tasks.requester.files.tracked_files import TrackedFiles, read_cached
 from node.tasks.requester.files.withheld_copies import COPY, NAMESAKE, SECRET, UNSEARCHED, VALUE, Finding, WithheldFiles
 from node.tasks.state.builds import is_configured_build
 from node.tasks.state.ignored_files import EDITORS_FOLDERS, OF_EDITOR
@@ -62,8 +62,8 @@ _OF_PACKAGE = ("lib", "es", "esm", "cjs")
 """Ignored folders that are builds if they lie beside a ``package.json``."""
 
 
-class _Verdict(NamedTuple):
-    """A file's kind, or the reason to leave it out; None for one that nobody misses."""
+class _Classification(NamedTuple):
+    """A file's kind, or the reason to omit it; None for a file that is omitted without a note."""
 
     kind: str | None
     is_by_name: bool = False
@@ -81,9 +81,9 @@ class Part:
         native: Those of the files that are machine code.
         archives: Those that are archives.
         is_generated: It is a folder that a tool has written, and of no use in part.
-        why_not: The reason for which none of it is sent, if any.
-        marks: If it is a build that stays here for what it has of withheld files, a digest of each such thing.
-        cause: Then also a sentence about one of them.
+        skip_reason: The reason for which none of it is sent, if any.
+        marks: If it is a build that contains withheld content, the :func:`mark_of` each piece of that.
+        cause: A sentence about one such piece.
     """
 
     root: str
@@ -93,7 +93,7 @@ class Part:
     archives: set[str] = field(default_factory=set)
     is_generated: bool = False
     size_bytes: int = 0
-    why_not: str = ""
+    skip_reason: str = ""
     marks: set[bytes] = field(default_factory=set)
     cause: str = ""
 
@@ -122,7 +122,7 @@ def is_build_output(path: str) -> bool:
 
 
 def ignored_origin(path: str, *, in_build: bool) -> Origin:
-    """Tell the judge where an ignored file stands."""
+    """Return the :class:`Origin` of an ignored file."""
     if is_build_output(path):
         return Origin.BUILT
     return Origin.IN_BUILD if in_build else Origin.IGNORED
@@ -155,8 +155,8 @@ def find_parts(
         sent: Paths that are sent by their names, and so are not searched.
         declined: Paths that the person keeps here.
         tracked: Lists the tracked files, which few searches need.
-        allowed: The marks with which a build may go all the same.
-        key: Keeps a stored mark from telling a password.
+        allowed: The marks that a build may have and still be sent.
+        key: Keeps a stored mark from revealing a password.
     """
     parts = list_parts(top, ignored, sent, declined, tracked)
     withheld = find_withheld(top, parts, set(declined).difference(sent), tracked)
@@ -164,7 +164,7 @@ def find_parts(
     found = withheld.search(files, {path for part in parts for path in part.archives})
     for part in parts:
         _withhold(part, {path: found[path] for path in part.files if path in found}, allowed, key)
-    return [part for part in parts if part.files or part.left_out or part.why_not]
+    return [part for part in parts if part.files or part.left_out or part.skip_reason]
 
 
 def list_parts(
@@ -174,7 +174,7 @@ def list_parts(
     declined: Collection[str],
     tracked: Callable[[], TrackedFiles],
 ) -> list[Part]:
-    """Do as :func:`find_parts`, but judge each file only by itself."""
+    """Like :func:`find_parts`, but without the search for copies of withheld files."""
     reasons = dict.fromkeys(declined, DECLINED) | dict.fromkeys(sent, "")
     around = cache(partial(_find_around, str(top), reasons))
     parts: list[Part] = []
@@ -195,28 +195,30 @@ def find_withheld(
 
 
 def mark_of(root: str, secret: bytes, key: bytes) -> bytes:
-    """Name something of a withheld file in one build."""
+    """Return a keyed fingerprint of withheld content in one build."""
     return digest(os.fsencode(root), secret, size=16, key=key, person=b"hivemesh-mark")
 
 
 def _withhold(part: Part, found: Mapping[str, list[Finding]], allowed: Collection[bytes], key: bytes) -> None:
-    """Take what the search has found out of a part, and then keep all of it here if it is of no use without."""
-    may_go = (part.is_build or part.is_generated) and not any(why in WITHHELD for why in part.left_out.values())
+    """Remove the files with withheld content from a part; a generated folder is then withheld as a whole."""
+    can_be_approved = (part.is_build or part.is_generated) and not any(
+        why in WITHHELD for why in part.left_out.values()
+    )
     for path, findings in found.items():
         for why, source, secret in findings:
             mark = mark_of(part.root, secret, key)
             if secret and mark in allowed:
                 continue
-            may_go = may_go and bool(secret)
+            can_be_approved = can_be_approved and bool(secret)
             part.marks.add(mark)
             part.files.pop(path, None)
             part.left_out.setdefault(path, why)
             cause = why.replace("a withheld file", escaped_exactly(source))
             part.cause = part.cause or f"{escaped_exactly(path)}: {cause}"
-    if not may_go:  # No yes would send it.
+    if not can_be_approved:  # No approval would send it.
         part.marks.clear()
     if (part.files or part.cause) and part.is_generated and any(why in WITHHELD for why in part.left_out.values()):
-        part.why_not = PARTIAL
+        part.skip_reason = PARTIAL
     if part.files:
         part.size_bytes = sum(state.st_size for state in part.files.values() if stat.S_ISREG(state.st_mode))
 
@@ -242,7 +244,7 @@ def choose_parts(
     ``is_rebuilt`` tells the files that the command must make itself, and ``clashing`` the roots that the worker's disk
     cannot store.
     """
-    reasons = {part.root: part.why_not or (FOREIGN if part.native and not is_same_system else "") for part in parts}
+    reasons = {part.root: part.skip_reason or (FOREIGN if part.native and not is_same_system else "") for part in parts}
     reasons |= dict.fromkeys(clashing, CLASH)
     size_bytes = files = 0
     shares = {part.root: part.size_bytes / FOLDER_BYTES_MAX + len(part.files) / FOLDER_FILES_MAX for part in parts}
@@ -276,15 +278,15 @@ def _find_around(top: str, reasons: Mapping[str, str], folder: str) -> Part | No
     """Find a folder above an entry that keeps it from being sent. Having tracked files, it is no entry itself."""
     for above in parents(f"{folder}/"):
         if above in reasons or os.path.basename(above) in EDITORS_FOLDERS:
-            return Part(f"{above}/", why_not=reasons.get(above, ""))
-        if why := why_not_tools(f"{top}/{above}"):
-            return Part(f"{above}/", why_not=why)
+            return Part(f"{above}/", skip_reason=reasons.get(above, ""))
+        if why := tool_folder_reason(f"{top}/{above}"):
+            return Part(f"{above}/", skip_reason=why)
     return None
 
 
 def without_tools_files(top: Path, ignored: Iterable[str]) -> list[str]:
     """Drop those of git's ignored entries that a worker makes itself or never needs, without a search. It blocks."""
-    is_of_tool = cache(lambda folder: why_not_tools(f"{top}/{folder}") or _INSTALLED.search(folder))
+    is_of_tool = cache(lambda folder: tool_folder_reason(f"{top}/{folder}") or _INSTALLED.search(folder))
     return [
         root
         for root in ignored
@@ -293,8 +295,8 @@ def without_tools_files(top: Path, ignored: Iterable[str]) -> list[str]:
     ]
 
 
-def why_not_tools(folder: str) -> str:
-    """Return the reason to leave out a folder that works only here; empty for another one."""
+def tool_folder_reason(folder: str) -> str:
+    """Return the reason to omit a folder that works only on this machine; empty for any other."""
     if is_configured_build(Path(folder)):
         return BOUND
     return INSTALLED if is_tool_folder(folder) or os.path.basename(folder) in MACHINE_BOUND else ""
@@ -302,11 +304,11 @@ def why_not_tools(folder: str) -> str:
 
 def _search(top: str, root: str, reasons: Mapping[str, str], tracked: Callable[[], TrackedFiles]) -> Part:
     """Search one of git's entries. Its files are read only if it is small enough."""
-    part = Part(root, why_not=BOUND if os.path.basename(root) == "CMakeCache.txt" else "")
+    part = Part(root, skip_reason=BOUND if os.path.basename(root) == "CMakeCache.txt" else "")
     part.is_generated = root.endswith("/") and (part.is_build or is_build_folder(top, root))
     found: dict[str, os.stat_result] = {}
     waiting = [root.removesuffix("/")]
-    while waiting and not part.why_not:
+    while waiting and not part.skip_reason:
         path = waiting.pop()
         if reasons.get(path) == "" or _BY_PRODUCT.search(path) or os.path.basename(path) in EDITORS_FOLDERS:
             continue
@@ -321,24 +323,24 @@ def _search(top: str, root: str, reasons: Mapping[str, str], tracked: Callable[[
         if path in reasons and not stat.S_ISDIR(state.st_mode):
             part.left_out[path] = DECLINED
             continue
-        if stat.S_ISDIR(state.st_mode) and (why := reasons.get(path) or _why_not_folder(top, part, path, names)):
+        if stat.S_ISDIR(state.st_mode) and (why := reasons.get(path) or _folder_skip_reason(top, part, path, names)):
             part.left_out[f"{path}/"] = why
-            part.why_not = why if f"{path}/" == root else ""
+            part.skip_reason = why if f"{path}/" == root else ""
             continue
         found[path] = state
         waiting += [f"{path}/{name}" for name in names]
         part.size_bytes += state.st_size if stat.S_ISREG(state.st_mode) else 0
         if part.size_bytes > FOLDER_BYTES_MAX or len(found) > FOLDER_FILES_MAX:
-            part.why_not = LARGE
-    if not part.why_not:
+            part.skip_reason = LARGE
+    if not part.skip_reason:
         _add_files(top, part, found, tracked)
     return part
 
 
-def _why_not_folder(top: str, part: Part, path: str, names: list[str]) -> str:
+def _folder_skip_reason(top: str, part: Part, path: str, names: list[str]) -> str:
     if any(is_git_name(os.fsencode(name)) for name in names if name[:1] in ".gG"):
         return NESTED
-    if why := why_not_tools(f"{top}/{path}"):
+    if why := tool_folder_reason(f"{top}/{path}"):
         return why
     if not DATABASE_MARKS.isdisjoint(names):
         return SECRET
@@ -352,7 +354,7 @@ def _why_not_folder(top: str, part: Part, path: str, names: list[str]) -> str:
 def _add_files(top: str, part: Part, found: dict[str, os.stat_result], tracked: Callable[[], TrackedFiles]) -> None:
     in_build = is_build_output(part.root) or part.is_generated
     for path, state in found.items():
-        verdict = read_once(_judge, f"{top}/{path}", state, path, state.st_mode, in_build)
+        verdict = read_cached(_classify, f"{top}/{path}", state, path, state.st_mode, in_build)
         kind = verdict.kind
         part.is_generated |= verdict.is_generated and path != part.root
         # A build copies resources, such as the migrations or the key of a test.
@@ -374,30 +376,30 @@ def _add_files(top: str, part: Part, found: dict[str, os.stat_result], tracked: 
         part.files.pop(folder, None)
 
 
-def _judge(place: str, size_bytes: int, path: str, mode: int, in_build: bool) -> _Verdict:
-    """Judge a file by itself."""
+def _classify(place: str, size_bytes: int, path: str, mode: int, in_build: bool) -> _Classification:
+    """Classify one file by its name and content."""
     name = os.path.basename(path)
     try:
         check_path(os.fsencode(stored_path(f"{path}/{EMPTY_MARK}")))
     except BadTree:
-        return _Verdict(UNREADABLE)
+        return _Classification(UNREADABLE)
     if stat.S_ISDIR(mode):
-        return _Verdict(_PLAIN)
+        return _Classification(_PLAIN)
     if not (stat.S_ISREG(mode) or stat.S_ISLNK(mode)) or name == EMPTY_MARK or OF_EDITOR.fullmatch(name):
-        return _Verdict(None)
+        return _Classification(None)
     if stat.S_ISLNK(mode) and name in (*TOOL_FOLDERS, *MACHINE_BOUND, "venv"):
-        return _Verdict(INSTALLED)
+        return _Classification(INSTALLED)
     origin = ignored_origin(path, in_build=in_build)
     if is_private_path(path, origin, is_folder=stat.S_ISLNK(mode) and os.path.isdir(place)):
-        return _Verdict(SECRET, is_by_name=True)
+        return _Classification(SECRET, is_by_name=True)
     if stat.S_ISLNK(mode):
-        return _Verdict(_PLAIN)
+        return _Classification(_PLAIN)
     content = read_plain(place, size_bytes)
     if content is None:
-        return _Verdict(UNREADABLE)
-    if private := judge(path, content, origin):
+        return _Classification(UNREADABLE)
+    if private := classify(path, content, origin):
         is_generated = private is Private.BY_CONTENT and _GENERATED_MARK.search(content, 0, 1024) is not None
-        return _Verdict(SECRET, is_generated=is_generated)
+        return _Classification(SECRET, is_generated=is_generated)
     if content.startswith(_NATIVE_STARTS) and not name.endswith(".class"):
-        return _Verdict(_NATIVE)
-    return _Verdict(_PLAIN, is_archive=is_archive(content))
+        return _Classification(_NATIVE)
+    return _Classification(_PLAIN, is_archive=is_archive(content))

@@ -1,4 +1,4 @@
-"""Searches ignored files for the content, the names and the values of those that stay at home.
+"""Searches ignored files for the content, the names and the values of withheld files.
 
 No result is stored, so a file is judged again when the others change. Only what was read from a file is remembered.
 All of it blocks.
@@ -27,7 +27,7 @@ from node.tasks.requester.files.tracked_files import (
     TrackedFiles,
     blob_id,
     read_blob_id,
-    read_once,
+    read_cached,
     version_of,
 )
 from node.tasks.state.left_output import parents
@@ -126,7 +126,7 @@ def _pieces(content: bytes, start: int) -> memoryview:
 
 
 class Finding(NamedTuple):
-    """A reason to keep a file here.
+    """A reason to withhold a file.
 
     Attributes:
         source: The withheld file, if it is about one.
@@ -154,7 +154,7 @@ _NOTHING = _Scan(frozenset(), frozenset())
 
 
 class WithheldFiles:
-    """The files that stay at home, given their paths and those of such folders. A link stands for its target.
+    """An index of the withheld files, given their paths or folders. A link stands for its target.
 
     Args:
         top: Top of the work tree.
@@ -191,7 +191,7 @@ class WithheldFiles:
                     self._by_size[state.st_size].append(path)
                     self._by_name[os.path.basename(path)].append(path)
                     if self._reads_values and has_values(path, state.st_size, is_generated=path.startswith(generated)):
-                        for value in read_once(read_values, place, state):
+                        for value in read_cached(read_values, place, state):
                             self._values.setdefault(value, path)
                 # An agent's folder may have another work tree, with the same builds.
                 elif stat.S_ISDIR(state.st_mode) and not os.path.isfile(f"{place}/.git"):
@@ -203,7 +203,7 @@ class WithheldFiles:
         return True
 
     def search(self, files: Mapping[str, os.stat_result], archives: Container[str]) -> dict[str, list[Finding]]:
-        """Return what some files have of the withheld ones, and no tracked file has."""
+        """Find withheld content in some files; content that a tracked file has too does not count."""
         if not self._is_complete:
             return {path: [Finding(UNSEARCHED)] for path in files}
         scan = _scanner(frozenset(self._values))
@@ -225,11 +225,13 @@ class WithheldFiles:
         # Git is asked once for all values.
         values = {finding.secret for findings in found.values() for finding in findings if finding.why == VALUE}
         public = values - self._tracked().lacking(values) if values else set()
-        found = {path: [one for one in findings if one.secret not in public] for path, findings in found.items()}
+        found = {
+            path: [finding for finding in findings if finding.secret not in public] for path, findings in found.items()
+        }
         return {path: findings for path, findings in found.items() if findings}
 
     def _compare(self, path: str, state: os.stat_result, scanned: _Scan | None) -> Iterator[Finding]:
-        own_id = read_once(read_blob_id, f"{self._top}/{path}", state) if state.st_size in self._by_size else ""
+        own_id = read_cached(read_blob_id, f"{self._top}/{path}", state) if state.st_size in self._by_size else ""
         members = [_Member(path.rpartition("/")[2], state.st_size, own_id, False), *(scanned or _NOTHING).members]
         for name, size_bytes, content_id, is_private in members:
             for source in self._by_size.get(size_bytes, ()):
@@ -251,7 +253,7 @@ class WithheldFiles:
         state = self._files[source]
         if state.st_size > bytes_max:
             return read_blob_id(f"{self._top}/{source}", bytes_max)
-        return read_once(read_blob_id, f"{self._top}/{source}", state)
+        return read_cached(read_blob_id, f"{self._top}/{source}", state)
 
 
 @lru_cache(4)

@@ -124,7 +124,7 @@ def _has_pythons(kept: int, home: str, *, is_bare: bool) -> bool:
         python = os.fsdecode(found[1])
         # A sandboxed task must not learn which paths exist outside, so only others have theirs checked.
         if not (
-            any(is_below(python, one) for one in cached)
+            any(is_below(python, folder) for folder in cached)
             if is_below(python, home)
             else not is_bare or os.path.isdir(python)
         ):

@@ -47,13 +47,13 @@ def cache_key(context: TaskContext, task: Task, project: ProjectEnvironment, pat
     spec = task.spec
     with opened_folder(context.folder_of(task.key) / "tree") as tree:
         # The task's command decides whether an install may fail, and all commands share the dependencies.
-        installs = [replace(one, may_fail=False) for one in project.installs]
+        installs = [replace(install, may_fail=False) for install in project.installs]
         content = read_linked(tree, SETUP_PATH, SETUP_BYTES_MAX + 1) if spec.setup else repr(installs).encode()
         if content is not None and len(content) > SETUP_BYTES_MAX:
             raise Refused(f"{SETUP_PATH} is larger than {SETUP_BYTES_MAX >> 10} KiB", reason="setup")
         if content is None or (spec.setup and blob_id(content, sha256=len(spec.setup) == 32) != spec.setup):
             raise Refused(f"{SETUP_PATH} in the task's tree differs from the one in its offer", reason="setup")
-        week = 0 if all(one.is_locked for one in project.installs) else context.now_ms() // UNLOCKED_MS
+        week = 0 if all(install.is_locked for install in project.installs) else context.now_ms() // UNLOCKED_MS
         around = os.fsencode(project_folder(task) + (f"\0{project.key}\0{week}" if spec.auto_setup else ""))
         if (extra := spec.extra_files) is not None:
             folder = context.folder_of(task.key)
@@ -63,7 +63,7 @@ def cache_key(context: TaskContext, task: Task, project: ProjectEnvironment, pat
             else:
                 around += siblings_digest(folder).encode()
         # A user's own command may name a script, or a list of packages.
-        own = " ".join(one.command for one in project.installs if one.tool not in INSTALLERS)
+        own = " ".join(install.command for install in project.installs if install.tool not in INSTALLERS)
         named = [os.path.normpath(word).encode() for word in re.findall(r"[\w./-]+", own)]
         sandboxed = context.sandbox != "none"
         return setup_key(tree, content, around, project.keep, sandboxed=sandboxed, paths=paths, named=named)
@@ -140,13 +140,13 @@ def system_release() -> bytes:
 
 
 def entry_key(key: str, project: ProjectEnvironment) -> str:
-    """Tell an entry that lacks some installs from the whole one. A workspace gains them later, and keeps its key."""
+    """Give an entry with deferred installs its own key. A workspace runs them later, and keeps its key."""
     deferred = [name_of(install) for install in project.installs if install.is_deferred]
     return base32(digest(ascii((key, deferred)).encode(), size=16, person=b"hivemesh-setup")) if deferred else key
 
 
 def entry_names(task: Task, key: str) -> list[str]:
-    """Name a task's entry in the cache, and after it those with fewer sent files that it may use too.
+    """Return the name of a task's cache entry, and then those of usable entries with fewer sent files.
 
     An install may copy a sent file, so its entry serves no task that lacks one of them.
     """

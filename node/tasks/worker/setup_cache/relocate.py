@@ -82,11 +82,11 @@ def find_mentions(at: int, wanted: bytes, path: bytes = b"") -> Iterable[bytes]:
         if is_folder:
             with opened_inner(at, os.fsdecode(name)) as inner:
                 yield from find_mentions(inner, wanted, here)
-        elif wanted in (os.readlink(name, dir_fd=at) if is_link else _text(at, name)):
+        elif wanted in (os.readlink(name, dir_fd=at) if is_link else _read_text(at, name)):
             yield here
 
 
-def _text(at: int, name: bytes) -> bytes:
+def _read_text(at: int, name: bytes) -> bytes:
     """Read a text file; other files give an empty result."""
     try:
         fd = open_file(at, os.fsdecode(name))
@@ -117,7 +117,7 @@ def replace_path(at: int, name: bytes, before: bytes, now: bytes) -> None:
         os.unlink(name, dir_fd=at)
         os.symlink(target.replace(before, now), name, dir_fd=at)
         return
-    text = _text(at, name).replace(before, now)
+    text = _read_text(at, name).replace(before, now)
     # Write a new file, because the old one may be read-only or have other hard links.
     os.unlink(name, dir_fd=at)
     with os.fdopen(os.open(name, os.O_WRONLY | os.O_CREAT | os.O_EXCL | os.O_NOFOLLOW, 0o600, dir_fd=at), "wb") as file:

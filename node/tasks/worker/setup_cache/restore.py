@@ -93,10 +93,10 @@ async def restore_setup(context: TaskContext, task: Task, after_ns: int = 0) -> 
         own = entry_of_commit(shared, mirror.name, of_entry, str(task.spec.tree))
     of_job = (entry_of_commit(shared, mirror.name, of_entry, commit) for commit in (step.setups_of if step else ()))
     entries = [own, *of_job, shared]
-    entry = next((one for one in (*entries, *with_fewer) if (one / "files").is_dir()), shared)
+    entry = next((candidate for candidate in (*entries, *with_fewer) if (candidate / "files").is_dir()), shared)
     if (task.spec.workspace and task.spec.workspace.is_fresh) or (step and step.without_cache):
-        for one in {*entries, *with_fewer}:
-            set_aside(one)
+        for candidate in {*entries, *with_fewer}:
+            set_aside(candidate)
     elif await copy_from_cache(context, entry, folder / "kept"):
         try:
             again = await trio.to_thread.run_sync(_restore, context, task, project, entry, sources)
@@ -118,7 +118,7 @@ def sent_names(task: Task) -> list[str]:
     return task.spec.extra_files.names if task.spec.extra_files else []
 
 
-def _date_changed_files(tree: ChangedTree) -> None:
+def _touch_changed_files(tree: ChangedTree) -> None:
     """Make changed files newer than cached build output, which a checkout that was made in advance need not be."""
     for path in tree.changed:
         if path in tree.files:
@@ -136,8 +136,8 @@ def _restore(
     """
     folder = context.folder_of(task.key)
     with ExitStack() as stack:
-        kept, tree, home = (stack.enter_context(opened_folder(folder / one)) for one in ("kept", "tree", "home"))
-        tops = _tops(task, folder, Path(os.fsdecode(read_plain(entry / ROOT, HEAD_BYTES) or folder)))
+        kept, tree, home = (stack.enter_context(opened_folder(folder / name)) for name in ("kept", "tree", "home"))
+        tops = _tree_roots(task, folder, Path(os.fsdecode(read_plain(entry / ROOT, HEAD_BYTES) or folder)))
         is_marked = read_inner(kept, f"files/{AGAIN}".encode(), 1) is not None
         record = _load_record(folder / "kept" / "files", project, is_marked=is_marked)
         was_written = builds_python(project.installs, record.outcomes)
@@ -145,12 +145,12 @@ def _restore(
         _check_own_setup(task, project, changed, record, kept, places)
         if not restore_copy(entry, kept, folder, tree, home, project.keep):
             return None
-        reasons = _carry_record(folder, project, record, changed, sources, set(changed.files))
+        reasons = _inherit_record(folder, project, record, changed, sources, set(changed.files))
         for install in project.installs:
             if install.is_repeated and not reasons[install]:
                 reasons[install] = "this is a new checkout of a project that the install builds"
         if any(os.path.basename(path) == "target" for path in places):
-            _date_changed_files(changed)
+            _touch_changed_files(changed)
         return renew(changed, project.needed, [path for path in places if not path.startswith("~/")], reasons)
 
 
@@ -162,10 +162,10 @@ def _load_record(place: Path, project: ProjectEnvironment, *, is_marked: bool) -
     return replace(record, outcomes=dict.fromkeys(map(name_of, project.installs), InstallOutcome(is_unknown=True)))
 
 
-def _carry_record(
+def _inherit_record(
     folder: Path, project: ProjectEnvironment, record: SetupRecord, tree: ChangedTree, sources: bytes, reset: set[str]
 ) -> dict[Install, str]:
-    """Make an earlier setup's record that of a task, and return the reason, if any, to repeat each install.
+    """Save an earlier setup's record for a task, and return the reason, if any, to repeat each install.
 
     The ``reset`` files were sent, and are no longer as an install may have left them.
     """
@@ -202,15 +202,15 @@ async def resume_setup(
         record = _load_record(folder / WORKSPACE, project, is_marked=is_marked)
         was_written = builds_python(project.installs, record.outcomes)
         with opened_folder(folder / "tree") as tree:
-            changed = compare(tree, _tops(task, folder), record.sources, sources, was_written=was_written)
+            changed = compare(tree, _tree_roots(task, folder), record.sources, sources, was_written=was_written)
             _check_own_setup(task, project, changed, record, tree, {path: path for path in installed})
-            lasting = placed_in_tree(folder).keys() - changed.changed if is_whole else set()
-            reasons = _carry_record(folder, project, record, changed, sources, set(changed.files) - lasting)
+            persistent = placed_in_tree(folder).keys() - changed.changed if is_whole else set()
+            reasons = _inherit_record(folder, project, record, changed, sources, set(changed.files) - persistent)
             done = {name for name, outcome in record.outcomes.items() if not outcome.has_failed}
             # A deferred install that has run here is kept up to date, since a script may use it.
-            due = [one for one in project.installs if not one.is_deferred or name_of(one) in done]
-            new = [one for one in due if record.outcomes and name_of(one) not in record.outcomes]
-            return (*renew(changed, [one for one in due if one not in new], installed, reasons), *new)
+            due = [install for install in project.installs if not install.is_deferred or name_of(install) in done]
+            new = [install for install in due if record.outcomes and name_of(install) not in record.outcomes]
+            return (*renew(changed, [install for install in due if install not in new], installed, reasons), *new)
 
     return await trio.to_thread.run_sync(resume)
 
@@ -234,7 +234,7 @@ def keep_record(folder: Path) -> None:
     SetupRecord.load(folder / "kept").save(folder / WORKSPACE)
 
 
-def _tops(task: Task, *folders: Path) -> list[str]:
+def _tree_roots(task: Task, *folders: Path) -> list[str]:
     return [f"{INSIDE_TREE}/{project_folder(task)}", *(os.path.realpath(folder / "tree") for folder in folders)]
 
 
@@ -242,7 +242,8 @@ def _check_own_setup(
     task: Task, project: ProjectEnvironment, tree: ChangedTree, record: SetupRecord, at: int, places: dict[str, str]
 ) -> None:
     if tree.changed and has_own_setup(task):
-        script = tree.text(SETUP_PATH) if task.spec.setup else "\n".join(one.command for one in project.installs)
+        commands = "\n".join(install.command for install in project.installs)
+        script = tree.text(SETUP_PATH) if task.spec.setup else commands
         if cause := find_changed_input(tree, script.encode(), record.read, at, places):
             raise OutdatedSetup(cause)
 

@@ -21,7 +21,7 @@ from node.jobs.work.placer import Placer
 from node.jobs.work.ports import JobSite
 from node.jobs.work.run import ActionRun, Shared
 from node.tasks.feature import _refuse_waiting
-from node.tasks.requester.files.clone_answer import changing_answer
+from node.tasks.requester.files.clone_answer import edit_answer
 from node.tasks.requester.mover import TaskMover
 from node.tasks.requester.recipients import NOT_TRUSTED, may_receive, require_recipient
 from tests.support.fakes.desk import SPEC, Desk, open_desk, refused
@@ -127,7 +127,7 @@ async def test_only_a_person_who_may_give_lasting_answers_can_say_yes(desk: Desk
 
 async def test_the_answer_of_a_clone_counts_for_that_clone_until_a_no(desk: Desk, tmp_path: Path):
     shop, blog = (make_repository(tmp_path / name, {"a.py": name}) for name in ("shop", "blog"))
-    async with changing_answer(desk.context, await find_repository(desk.context.own_git, shop)) as stored:
+    async with edit_answer(desk.context, await find_repository(desk.context.own_git, shop)) as stored:
         stored.folder.agreed.append(base32(desk.box.node))
     assert [await may_receive(desk.context, desk.box.node, top) for top in (shop, blog, None)] == [True, False, False]
     answer(desk, False)

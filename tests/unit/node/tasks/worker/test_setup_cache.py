@@ -20,7 +20,7 @@ from node.tasks.state.task import Task
 from node.tasks.worker.carry import carry_files
 from node.tasks.worker.prepare_tree import prepare_tree
 from node.tasks.worker.setup_cache.copies import SetupState, restore_copy, save_setup
-from node.tasks.worker.setup_cache.restore import _date_changed_files, restore_setup
+from node.tasks.worker.setup_cache.restore import _touch_changed_files, restore_setup
 from node.tasks.worker.setup_script import blob_id
 from tests.support.fakes.trees import write
 from tests.support.fakes.worker import Worker, files_in
@@ -123,5 +123,5 @@ def test_a_changed_link_does_not_make_its_target_newer(tmp_path: Path):
     for file in files:
         os.utime(file, (1, 1))
     with opened_folder(tmp_path / "tree") as at:
-        _date_changed_files(ChangedTree(at, (), changed, ["link"], changed, (), was_written=False))
+        _touch_changed_files(ChangedTree(at, (), changed, ["link"], changed, (), was_written=False))
     assert [file.stat().st_mtime > 1 for file in files] == [True, False]

@@ -20,7 +20,7 @@ from node.jobs.branch.base import take_base
 from node.tasks.requester.files.change_answer import show_or_change
 from node.tasks.requester.files.clone_answer import CloneAnswer, asked_id
 from node.tasks.requester.files.declined_files import check_files
-from node.tasks.requester.files.file_rule import has_yes
+from node.tasks.requester.files.file_rule import is_approved
 from node.tasks.requester.request import RunRequest
 from node.tasks.several.dispatcher import Series
 from node.tasks.state.task import Task
@@ -106,7 +106,7 @@ async def test_a_yes_lasts_for_the_chosen_files_on_own_machines_only(tmp_path):
 def test_a_yes_reaches_workers_only_if_its_question_named_them():
     answer = CloneAnswer(private={"own": False, "workers": True})
     reached = {
-        name: {key for key in MACHINES if has_yes(answer, name, MACHINES[key])} for name in (*answer.private, "x")
+        name: {key for key in MACHINES if is_approved(answer, name, MACHINES[key])} for name in (*answer.private, "x")
     }
     assert reached == {"own": {"mini", "tower"}, "workers": {"mini", "tower", "worker", "ephemeral"}, "x": set()}
 

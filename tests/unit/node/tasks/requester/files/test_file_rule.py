@@ -9,7 +9,7 @@ from mesh.base.errors import Refused
 from mesh.base.names import base32
 from node.base.operations.questions import YES, Answer, Answers, Question
 from node.tasks.requester.files.clone_answer import CloneAnswer, Machines
-from node.tasks.requester.files.file_rule import Kind, Use, goes
+from node.tasks.requester.files.file_rule import Kind, Use, should_send
 from tests.unit.node.tasks.test_policy import member
 
 MACHINES = {
@@ -24,7 +24,11 @@ PATHS = {"data/rows.csv": Kind.IGNORED, "a/b/dist/app.js": Kind.IGNORED, ".env":
 
 def sent(answer: CloneAnswer) -> set[tuple[str, str, str]]:
     cases = product(MACHINES, Use, PATHS)
-    return {(name, use.name, path) for name, use, path in cases if goes(answer, path, PATHS[path], use, MACHINES[name])}
+    return {
+        (name, use.name, path)
+        for name, use, path in cases
+        if should_send(answer, path, PATHS[path], use, MACHINES[name])
+    }
 
 
 def test_a_yes_to_everything_reaches_only_its_kind_of_task_on_lasting_machines():
@@ -36,7 +40,7 @@ def test_a_yes_to_everything_reaches_only_its_kind_of_task_on_lasting_machines()
         *product(["mini", "tower"], ["COMMAND", "DELEGATE"], [".env"]),
         *product(["mini", "tower"], ["DELEGATE"], ["a/b/dist/app.js"]),
     }
-    assert goes(answer, "a/b/dist/", Kind.IGNORED, Use.DELEGATE, MACHINES["mini"], has_denials=True) is None
+    assert should_send(answer, "a/b/dist/", Kind.IGNORED, Use.DELEGATE, MACHINES["mini"], has_denials=True) is None
     with_agents = sent(replace(answer, agents_paths=True))
     assert with_agents - sent(answer) == set(product(["mini", "tower"], ["AGENTS_COMMAND"], [".env"]))
     assert sent(replace(answer, kept=["data", "a/b"], declined=[".env"])) == set()

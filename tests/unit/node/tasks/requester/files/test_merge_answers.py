@@ -7,8 +7,8 @@ import random
 
 from mesh.base.names import base32
 from node.tasks.requester.files.clone_answer import CloneAnswer, Machines, asked_id
-from node.tasks.requester.files.file_rule import Kind, Use, goes
-from node.tasks.requester.files.merge_answers import with_noes
+from node.tasks.requester.files.file_rule import Kind, Use, should_send
+from node.tasks.requester.files.merge_answers import merge_refusals
 from tests.unit.node.tasks.requester.files.test_file_rule import MACHINES
 
 MEMBERS = [MACHINES["mini"], MACHINES["tower"]]
@@ -48,7 +48,7 @@ def decisions(answer: CloneAnswer) -> list[bool | None]:
     return [
         *(answer.install, answer.as_me, answer.auto, ports),
         *(answer.builds_with_values.get("aa"), answer.despite_denial.get(".env")),
-        *(goes(answer, path, kind, use, to) for path in PATHS for kind in Kind for use in Use for to in MEMBERS),
+        *(should_send(answer, path, kind, use, to) for path in PATHS for kind in Kind for use in Use for to in MEMBERS),
     ]
 
 
@@ -57,19 +57,23 @@ def test_every_no_wins_and_no_yes_is_added():
         chance = random.Random(seed)
         answer = random_answer(chance)
         other = random_answer(chance)
-        merged = decisions(with_noes(answer, other))
+        merged = decisions(merge_refusals(answer, other))
         for ours, theirs, result in zip(decisions(answer), decisions(other), merged, strict=True):
             if ours is False or theirs is False:
                 assert result is False, seed
             if result:
                 assert ours, seed
-        assert decisions(with_noes(answer, answer)) == decisions(with_noes(answer, CloneAnswer())) == decisions(answer)
+        assert (
+            decisions(merge_refusals(answer, answer))
+            == decisions(merge_refusals(answer, CloneAnswer()))
+            == decisions(answer)
+        )
 
 
 def test_a_yes_to_a_private_file_of_the_tree_does_not_outlast_a_no_that_may_concern_it():
     answer = CloneAnswer(private={"data/.env": False})
-    assert with_noes(answer, CloneAnswer()).private == answer.private
-    assert with_noes(answer, CloneAnswer(asked=[asked_id("data/.env")])).private == {}
+    assert merge_refusals(answer, CloneAnswer()).private == answer.private
+    assert merge_refusals(answer, CloneAnswer(asked=[asked_id("data/.env")])).private == {}
 
 
 def test_a_new_field_of_the_answer_needs_its_rule_in_the_merge():

@@ -9,7 +9,7 @@ from contextlib import closing
 
 import pytest
 
-from node.tasks.requester.files.private_files import Origin, Private, judge
+from node.tasks.requester.files.private_files import Origin, Private, classify
 
 KEY = "-----BEGIN PRIVATE KEY-----\nMIIEvQIBADANBgkqhkiG9w0BAQEFAASCBKcwggSjAgEAAoIBAQC7\n-----END PRIVATE KEY-----\n"
 TOKEN = "ghp_" + "a1B2c3D4e5F6" * 3
@@ -71,13 +71,13 @@ ORDINARY = {
 @pytest.mark.parametrize("path", PRIVATE)
 @pytest.mark.parametrize("origin", [Origin.UNTRACKED, Origin.IGNORED])
 def test_a_private_file_is_so_whether_or_not_git_ignores_it(path: str, origin: Origin):
-    assert judge(path, PRIVATE[path], origin) is not None
+    assert classify(path, PRIVATE[path], origin) is not None
 
 
 @pytest.mark.parametrize("path", ORDINARY)
 def test_source_migrations_and_tests_with_made_up_keys_are_not_private(path: str):
-    assert judge(path, ORDINARY[path].encode(), Origin.UNTRACKED) is None
+    assert classify(path, ORDINARY[path].encode(), Origin.UNTRACKED) is None
 
 
 def test_a_log_is_told_from_other_private_files_whatever_it_has():
-    assert judge("debug.log", TOKEN.encode(), Origin.UNTRACKED) is Private.LOG
+    assert classify("debug.log", TOKEN.encode(), Origin.UNTRACKED) is Private.LOG

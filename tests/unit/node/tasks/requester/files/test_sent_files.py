@@ -26,7 +26,7 @@ from node.tasks.requester.files.declined_files import check_files
 from node.tasks.requester.files.extra_files import checked_names, split_attached
 from node.tasks.requester.files.extra_listing import Listing
 from node.tasks.requester.files.extra_store import _read
-from node.tasks.requester.files.file_rule import Kind, Use, goes
+from node.tasks.requester.files.file_rule import Kind, Use, should_send
 from node.tasks.requester.files.sent_files import SentFiles
 from node.tasks.requester.files.tracked_files import TrackedFiles
 from node.tasks.requester.files.tree_consent import check_setup
@@ -106,7 +106,7 @@ async def test_only_a_persons_yes_is_stored_as_one(tmp_path):
         parts = await CloneQuestions(desk.context, request, repository).search()
 
         async def ask(**fields: object) -> None:
-            await CloneQuestions(desk.context, replace(request, **fields), repository).about_files(parts)
+            await CloneQuestions(desk.context, replace(request, **fields), repository).ask_about_files(parts)
 
         with pytest.raises(Refused, match="your user has not yet said"):
             await ask(calling_agent=AGENT, ignored=True)
@@ -355,7 +355,7 @@ def test_repositories_databases_and_logins_are_no_ordinary_ignored_files(tmp_pat
 def test_a_yes_for_the_persons_commands_is_none_for_agents():
     mini = member("mini")
     answer = CloneAnswer(folder=Machines([base32(mini.node)]), builds={"dist/": BUILD_NO})
-    assert [goes(answer, "dist/", Kind.IGNORED, use, mini) for use in Use] == [True, None, False, False]
+    assert [should_send(answer, "dist/", Kind.IGNORED, use, mini) for use in Use] == [True, None, False, False]
 
 
 async def test_an_untracked_secret_of_a_sibling_repository_needs_a_yes(tmp_path):
