@@ -18,6 +18,7 @@ from mesh.base.errors import OurFault, Refused, Unreachable, Usage
 from mesh.base.names import base32, name_key
 from mesh.base.printable import one_line
 from mesh.records.presence import CLUSTERS_MAX
+from node.base import replies
 from node.base.config.sandbox_paths import is_below
 from node.base.features import Node
 from node.base.operations.call import Call
@@ -235,7 +236,7 @@ class ClusterHandlers:
             )
         self._check_idle(name)
 
-    async def remove(self, call: Call) -> object:
+    async def remove(self, call: Call) -> replies.RemovedCluster:
         """Remove a cluster without unfinished tasks; the folders of its ended ones expire as usual."""
         await trio.lowlevel.checkpoint()
         name, table = call.text("name", bytes_max=256), self._context.clusters

@@ -220,7 +220,7 @@ CLUSTERS: Feature[object] = Feature(
     operations=(
         Operation("machine.cluster.add", "add", agents="refused"),
         Operation("machine.cluster.list", "list", agents="allowed"),
-        Operation("machine.cluster.remove", "remove", agents="refused"),
+        Operation(replies.MACHINE_CLUSTER_REMOVE, "remove", agents="refused"),
     ),
     prepare=_announce_clusters,
 )

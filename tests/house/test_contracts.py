@@ -11,7 +11,7 @@ from node.app import FEATURES
 from node.base import replies
 
 NODE = Path(__file__).parents[2] / "node"
-UNTYPED = 209
+UNTYPED = 201
 """The number of operations without a contract. It may only fall."""
 
 CONTRACTS = re.findall(r'(\w+): (?:Contract|Wrapped)\[(.+)\] = \w+\("(.+)"\)', Path(replies.__file__).read_text())

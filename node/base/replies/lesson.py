@@ -1,8 +1,11 @@
-"""Replies about a model's reading of a person's messages."""
+"""Replies about rules and lessons, and about a model's reading of a person's messages."""
 
 from __future__ import annotations
 
 from typing import TypedDict
+
+RestoredNote = TypedDict("RestoredNote", {"project": str, "restored": str})
+StarterRules = TypedDict("StarterRules", {"id": str})
 
 
 class MessagesRead(TypedDict):

@@ -1,4 +1,4 @@
-"""A machine, as ``machine list --json`` prints it, and what a removed one leaves behind."""
+"""A machine, as ``machine list --json`` prints it, and the replies of other commands for machines."""
 
 from __future__ import annotations
 
@@ -70,6 +70,12 @@ Unclaimed = TypedDict("Unclaimed", {"tasks": list[UnclaimedTask], "total": int, 
 CopiedWork = TypedDict(
     "CopiedWork", {"task": str, "folder": str, "has_changes": bool, "later": list[str], "left_out": list[str]}
 )
+Losses = TypedDict("Losses", {"count": int, "bytes": int})
+RemovedCluster = TypedDict("RemovedCluster", {"removed": str, "folder": str})
+Renewal = TypedDict("Renewal", {"node": str, "name": str, "expires_at": str | None})
+KeyPlan = TypedDict("KeyPlan", {"node": str, "name": str, "fingerprint": str, "waiting": bool, "let_in_by": str})
+MetricsText = TypedDict("MetricsText", {"text": str})
+AcceptedIndex = TypedDict("AcceptedIndex", {"project": str, "node": str, "this_node": str})
 KeptLessons = TypedDict("KeptLessons", {"imported": int})
 
 

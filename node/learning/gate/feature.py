@@ -10,6 +10,7 @@ from mesh.base.clock import read_clock, rfc3339
 from mesh.base.errors import NOT_FOUND, Usage
 from mesh.base.ids import find_by_id
 from mesh.base.names import typed_project
+from node.base import replies
 from node.base.agents.transcript import encodable
 from node.base.config.gate_rules import parse_rule_untrusted
 from node.base.config.settings import set_setting
@@ -164,7 +165,7 @@ class GateHandlers:
             await self.gate.end_model()
         return list(chosen.values())
 
-    async def starter(self, call: Call) -> object:
+    async def starter(self, call: Call) -> replies.StarterRules:
         """Propose the starter set."""
         return {"id": await self.proposer.propose_starter(_project(call))}
 
@@ -220,7 +221,7 @@ GATE: Feature[GateHandlers] = Feature(
         Operation("rule.mode.propose", "propose_mode", agents="allowed"),
         Operation("rule.list.accepted", "lines", agents="allowed"),
         Operation("rule.remove.accepted", "remove", agents="refused", command="rule remove --accepted"),
-        Operation("rule.suggest.starter", "starter", agents="refused", command="rule suggest --starter"),
+        Operation(replies.RULE_SUGGEST_STARTER, "starter", agents="refused", command="rule suggest --starter"),
         Operation("rule.test", "ask", agents="allowed"),
     ),
 )

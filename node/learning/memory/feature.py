@@ -11,6 +11,7 @@ import trio
 
 from mesh.base.errors import Refused
 from mesh.base.ports import Incoming
+from node.base import replies
 from node.base.config.live import LiveSettings
 from node.base.features import Feature, Node
 from node.base.operations.call import Call
@@ -99,7 +100,7 @@ MEMORY_COMMANDS: Feature[MemoryHandlers] = Feature(
     _open,
     operations=(
         Operation("lesson.memory", "list_notes", agents="refused"),
-        Operation("lesson.memory.restore", "restore", agents="refused", command="lesson memory --restore"),
+        Operation(replies.LESSON_MEMORY_RESTORE, "restore", agents="refused", command="lesson memory --restore"),
     ),
     serves={PURPOSE_MEMORY: "serve"},
 )

@@ -13,6 +13,7 @@ import trio
 from mesh.base.clock import read_clock
 from mesh.base.errors import Refused, Usage
 from mesh.base.printable import truncate
+from node.base import replies
 from node.base.agents.extras import NOTES_AGENT
 from node.base.features import Node
 from node.base.messages.memory import NotedRepository
@@ -195,7 +196,7 @@ class Memory:
             ],
         }
 
-    async def restore(self, call: Call) -> object:
+    async def restore(self, call: Call) -> replies.RestoredNote:
         """Undo the last deletion or change of a note, in a named project or that of the caller's folder."""
         books, repository = self._books, await self._visit(call)
         if project := call.optional_text("project"):

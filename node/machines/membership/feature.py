@@ -116,7 +116,7 @@ MEMBERS: Feature[MemberHandlers] = Feature(
     operations=(
         Operation("machine.remove.plan", "remove_plan", agents="allowed"),
         Operation(replies.MACHINE_REMOVE, "remove", agents="refused"),
-        Operation("machine.key.renew", "renew", agents="refused"),
+        Operation(replies.MACHINE_KEY_RENEW, "renew", agents="refused"),
         Operation("leave", "leave", agents="refused", command="machine leave"),
     ),
 )
@@ -137,7 +137,7 @@ KEY_ROTATION: Feature[KeyRotationHandlers] = Feature(
     "key rotation",
     _open_rotation,
     operations=(
-        Operation("machine.key.rotate.plan", "rotate_plan", agents="allowed"),
+        Operation(replies.MACHINE_KEY_ROTATE_PLAN, "rotate_plan", agents="allowed"),
         Operation("machine.key.rotate", "rotate", agents="refused"),
         Operation("machine.key.approve.plan", "approve_plan", agents="allowed"),
         Operation("machine.key.approve", "approve", agents="refused"),

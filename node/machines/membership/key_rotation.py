@@ -23,6 +23,7 @@ from mesh.records.members import PendingRotation
 from mesh.replica.keystore import KEYS, has_next_key, read_key
 from mesh.replica.replica import Replica
 from mesh.replica.rotate_key import KeyRotation, only_one, too_soon
+from node.base import replies
 from node.base.operations.call import AfterReply, Call
 from node.base.peers.machine_names import named_other, title
 from node.machines.membership.members import require_admin
@@ -58,7 +59,7 @@ class KeyRotationHandlers:
 
     # The machine that gets a new key ---------------------------------------------------------------------------
 
-    async def rotate_plan(self, call: Call) -> object:
+    async def rotate_plan(self, call: Call) -> replies.KeyPlan:
         """Check that this machine can replace its key now; returns who has to approve the new one, and
         changes nothing.
         """

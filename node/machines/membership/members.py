@@ -198,7 +198,7 @@ class MemberHandlers:
             *(certified for certified in due if certified is not None),
         ]
 
-    async def renew(self, call: Call) -> object:
+    async def renew(self, call: Call) -> replies.Renewal:
         """Renew a machine's certificate, even if it expired long ago."""
         require_admin(self.replica, "renew a certificate")
         member = named_other(call, self.replica)

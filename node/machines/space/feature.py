@@ -81,7 +81,7 @@ SPACE: Feature[object] = Feature(
     operations=(
         Operation("self.disk", "show", agents="allowed"),
         Operation("self.disk.deleted", "deleted", agents="refused", command="self disk --deleted"),
-        Operation("config.set.losses", "losses", agents="refused", command="config set"),
+        Operation(replies.CONFIG_SET_LOSSES, "losses", agents="refused", command="config set"),
         Operation("self.disk.free", "free", agents="refused", command="self disk --free"),
         Operation("self.disk.delete_file", "delete_file", agents="refused", command="self disk --delete-file"),
     ),

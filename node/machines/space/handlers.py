@@ -12,6 +12,7 @@ from mesh.base.clock import rfc3339
 from mesh.base.errors import PeerFault, Refused, Usage
 from mesh.base.names import base32
 from mesh.base.ports import CHANNEL_MESSAGE_BYTES_MAX, Incoming, Member
+from node.base import replies
 from node.base.features import Node
 from node.base.messages.space import (
     CHOSEN_MAX,
@@ -66,7 +67,7 @@ class SpaceHandlers:
         """List the copies that the machines have deleted."""
         return _as_json(*await self._ask_machines(call, AskDeleted()))
 
-    async def losses(self, call: Call) -> object:
+    async def losses(self, call: Call) -> replies.Losses:
         """Count the only copies here that a new value of a setting would delete."""
         key = call.text("key")
         if key not in LIMIT_KEYS:

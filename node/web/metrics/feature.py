@@ -15,6 +15,7 @@ from mesh.base.clock import read_clock
 from mesh.base.db import Connection
 from mesh.base.names import base32
 from node import VERSION
+from node.base import replies
 from node.base.agents.registry import names_with
 from node.base.features import Feature, Node
 from node.base.home.files import DATABASES
@@ -76,7 +77,7 @@ class MetricHandlers:
             await trio.lowlevel.checkpoint()
         return await trio.to_thread.run_sync(_render, values)
 
-    async def metrics(self, call: Call) -> object:
+    async def metrics(self, call: Call) -> replies.MetricsText:
         """Return the same text to a command."""
         call.check_read(None, "the use of the whole fleet")
         return {"text": (await self.body()).decode()}
@@ -206,5 +207,5 @@ def _open(node: Node, nursery: Supervisor) -> MetricHandlers:
 
 
 METRICS: Feature[MetricHandlers] = Feature(
-    "metrics", _open, operations=(Operation("self.metrics", "metrics", agents="allowed"),)
+    "metrics", _open, operations=(Operation(replies.SELF_METRICS, "metrics", agents="allowed"),)
 )

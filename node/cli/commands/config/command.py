@@ -186,7 +186,7 @@ def _confirm_limit(console: Console, key: str, value: Any) -> None:
     if console.yes:
         return
     try:
-        losses: Any = console.call("config.set.losses", {"key": key, "value": value}, timeout_s=_MEASURE_S)
+        losses = console.call(replies.CONFIG_SET_LOSSES, {"key": key, "value": value}, timeout_s=_MEASURE_S)
     except MeshError:  # No node runs.
         from node.undo.stored_items import list_stored
 

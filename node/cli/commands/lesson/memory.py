@@ -33,7 +33,9 @@ def _memory(arguments: argparse.Namespace, console: Console) -> int:
     if arguments.restore is None:
         _offer_sharing(console)
         return console.show(console.call("lesson.memory", args), _print_list, arguments.project)
-    return console.show(console.call("lesson.memory.restore", args | {"name": arguments.restore}), _print_restored)
+    return console.show(
+        console.call(replies.LESSON_MEMORY_RESTORE, args | {"name": arguments.restore}), _print_restored
+    )
 
 
 def _offer_sharing(console: Console) -> None:
@@ -46,7 +48,7 @@ def _offer_sharing(console: Console) -> None:
         offer_memory(console)
 
 
-def _print_restored(console: Console, found: Any) -> None:
+def _print_restored(console: Console, found: replies.RestoredNote) -> None:
     console.text(shown(f"restored {found['restored']} in {found['project']}; your other machines get it like any edit"))
 
 

@@ -7,6 +7,7 @@ import os
 import re
 from typing import Any
 
+from node.base import replies
 from node.cli.console import Console, shown
 from node.cli.table import Column, print_table
 
@@ -79,7 +80,7 @@ def _print_clusters(console: Console, found: Any) -> None:
 
 
 def _remove(arguments: argparse.Namespace, console: Console) -> int:
-    found: Any = console.call("machine.cluster.remove", {"name": arguments.name})
+    found = console.call(replies.MACHINE_CLUSTER_REMOVE, {"name": arguments.name})
     return console.show_text(
         found,
         f"removed {found['removed']}; the folders of its ended tasks stay in {shown(found['folder'])} until they "

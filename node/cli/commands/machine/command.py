@@ -187,7 +187,7 @@ def _print_discovered(console: Console, found: Any) -> None:
 
 
 def _renew(arguments: argparse.Namespace, console: Console) -> int:
-    found: Any = console.call("machine.key.renew", {"node": arguments.node})
+    found = console.call(replies.MACHINE_KEY_RENEW, {"node": arguments.node})
     return console.show_line(
         found, f"renewed the certificate of {shown(found['name'])} until {local_time(found['expires_at'])}"
     )

@@ -9,6 +9,7 @@ from typing import Any
 
 from mesh.base.errors import Usage
 from mesh.base.quantities import parse_duration_s
+from node.base import replies
 from node.cli.client import ANSWER_S
 from node.cli.console import Console, shown
 
@@ -38,7 +39,7 @@ def _rotate(arguments: argparse.Namespace, console: Console) -> int:
     timeout_s = parse_duration_s(arguments.timeout)
     if timeout_s > TIMEOUT_S_MAX:
         raise Usage("--timeout is at most 1h", hint="hivemesh machine key rotate --timeout 10m")
-    plan: Any = console.call("machine.key.rotate.plan")
+    plan = console.call(replies.MACHINE_KEY_ROTATE_PLAN)
     if not console.as_json:
         console.note(f"the present key of {shown(plan['name'])}: {shown(plan['fingerprint'])}")
         if plan["waiting"]:

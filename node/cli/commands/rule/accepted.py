@@ -53,7 +53,7 @@ def _print_removed(console: Console, found: Any) -> None:
 
 
 def _starter(arguments: argparse.Namespace, console: Console) -> int:
-    found: Any = console.call("rule.suggest.starter", {"project": arguments.project})
+    found = console.call(replies.RULE_SUGGEST_STARTER, {"project": arguments.project})
     items = console.call(replies.INBOX, {"id": found["id"], "whole_bytes": 1 << 20})
     lines = [line for item in items for line in item["command"].split("\n")]
     if console.as_json:

@@ -6,9 +6,9 @@ import argparse
 import errno
 import json
 from functools import partial
-from typing import Any
 
 from mesh.base.errors import NotRunning, OurFault, PortTaken, Usage
+from node.base import replies
 from node.cli.console import Console, shown
 
 HOST, PORT = "127.0.0.1", 9464
@@ -29,8 +29,7 @@ def register(parser: argparse.ArgumentParser) -> None:
 
 
 def _read(console: Console) -> str:
-    found: Any = console.call("self.metrics")
-    return str(found["text"])
+    return console.call(replies.SELF_METRICS)["text"]
 
 
 def _metrics(arguments: argparse.Namespace, console: Console) -> int:

@@ -48,7 +48,7 @@ def _prepare(node: Node, nursery: Supervisor) -> None:
 INDEX_HOST: Feature[Host] = Feature(
     "hosted indexes",
     "node.machines.access.publishing.host:Host",
-    operations=(Operation("share.index.accept", "accept", agents="refused"),),
+    operations=(Operation(replies.SHARE_INDEX_ACCEPT, "accept", agents="refused"),),
     serves={PURPOSE_PUBLISH: "answer"},
 )
 INDEX_SOURCE: Feature[Source] = Feature(

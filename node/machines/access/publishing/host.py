@@ -22,6 +22,7 @@ from mesh.base.ports import Incoming, Member
 from mesh.base.printable import truncate
 from mesh.base.readonly_db import WholeFile
 from mesh.records.kinds import EXPULSION
+from node.base import replies
 from node.base.features import Node
 from node.base.messages import publishing as wire
 from node.base.operations.call import Call
@@ -67,7 +68,7 @@ class Host:
         self._receiving = defaultdict[str, trio.Lock](trio.Lock)
         nursery.keep_running("hosted indexes", self._run_departures)
 
-    async def accept(self, call: Call) -> object:
+    async def accept(self, call: Call) -> replies.AcceptedIndex:
         """Agree to serve one project of one machine."""
         project, replica = typed_project(call.text("project")), self._node.replica
         source = named_other(call, replica)

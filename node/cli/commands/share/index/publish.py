@@ -6,6 +6,7 @@ import argparse
 import shlex
 from typing import Any
 
+from node.base import replies
 from node.cli.console import Console, shown
 
 SERVE = "hivemesh config set query.serve 0.0.0.0:8787"
@@ -50,7 +51,7 @@ def warn_old_tokens(console: Console, published: Any) -> None:
 
 def _accept(arguments: argparse.Namespace, console: Console) -> int:
     given = {"project": arguments.project, "node": arguments.source}
-    console.show(console.call("share.index.accept", given), _print_accepted)
+    console.show(console.call(replies.SHARE_INDEX_ACCEPT, given), _print_accepted)
     if console.on_terminal and console.asks_person():
         from node.cli.commands.share.index.start_server import offer_server
 
@@ -58,7 +59,7 @@ def _accept(arguments: argparse.Namespace, console: Console) -> int:
     return 0
 
 
-def _print_accepted(console: Console, found: Any) -> None:
+def _print_accepted(console: Console, found: replies.AcceptedIndex) -> None:
     project, source = shown(found["project"]), shown(found["node"])
     console.text(f"this machine takes the index and the grants of {project} from {source}")
     console.flush()
