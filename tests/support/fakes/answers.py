@@ -280,7 +280,7 @@ MANY: dict[str, Any] = {
     },
     "inbox": [WAITING],
     "inbox.hooks": [{"name": "laptop", "label": "laptop", "hooks": True}],
-    "answer": {"id": "wait-1", "answer": "allow", "line": f"allow owner={HOSTILE}"},
+    "inbox.answer": {"id": "wait-1", "answer": "allow", "line": f"allow owner={HOSTILE}"},
     "lesson.status": {"lessons": 1, "owners": ["ana"]},
     "hive.lessons": [LESSON, {**LESSON, "score": None}],
     "lesson.show": LESSON

@@ -31,7 +31,7 @@ async def test_one_key_ticks_all_and_enter_sends_the_ticked_with_their_new_words
         return {"note": "accepted 2 of 3"}
 
     home = find_home(str(tmp_path), {})
-    with FakeDaemon(home, {"inbox": inbox, "answer": answer}):
+    with FakeDaemon(home, {"inbox": inbox, "inbox.answer": answer}):
         async with hosting(InboxPane(NodeClient(home))) as host:
             await host.sees("you: please sign it", "y tick all")
             await host.press("y", late_s=60)

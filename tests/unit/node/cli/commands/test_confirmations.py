@@ -62,7 +62,7 @@ NEED_A_YES = {
         {"untracked": True, "abandon": False},
     ),
     "rule drill": ({"rule.drill": Once(refusal("needs_yes"))}, "rule.drill", {"confirmed": "refused"}),
-    "allow api": (ASKING, "answer", {"answer": "allow", "digest": "d1"}),
+    "allow api": (ASKING, "inbox.answer", {"answer": "allow", "digest": "d1"}),
     "inbox answer iiii secret": (
         ASKING | {"inbox.answer": Once(refusal("needs_yes"))},
         "inbox.answer",

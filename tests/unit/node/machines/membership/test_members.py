@@ -91,7 +91,7 @@ async def test_the_machines_that_a_removed_admin_let_in_stay_only_if_they_are_ol
     for name in ("one", "two"):
         fleet.machine(name, issuer=stolen.key)
     node = fleet.open(known_for_ms=known_for_ms)
-    await handlers_of(node).expel(call(node="stolen", keep=keep))
+    await handlers_of(node).remove(call(node="stolen", keep=keep))
     assert names_in(node) == staying
 
 
@@ -235,7 +235,7 @@ async def test_a_removal_keeps_only_so_many_and_only_of_those_that_the_removed_a
         fleet.machine(name, issuer=stolen.key)
     node = fleet.open(me, known_for_ms=2 * DAY_MS)
     with refused(reason):
-        await handlers_of(node).expel(call(node="stolen", keep=keep))
+        await handlers_of(node).remove(call(node="stolen", keep=keep))
     assert "stolen" in names_in(node)
 
 
@@ -251,7 +251,7 @@ def rotated(fleet: Fleet, old: Machine, steps: int = 3) -> Machine:
 async def test_a_machine_does_not_remove_itself_by_an_earlier_key(fleet: Fleet) -> None:
     node = fleet.open(rotated(fleet, fleet.founder, 2))
     with refused("self"):
-        await handlers_of(node).expel(call(node=fingerprint_text(fleet.founder.key.public)))
+        await handlers_of(node).remove(call(node=fingerprint_text(fleet.founder.key.public)))
     assert node.replica.me.is_in
 
 

@@ -85,7 +85,7 @@ async def test_a_viewer_or_a_restored_machine_shares_nothing_and_an_agent_asks_o
     table = SimpleNamespace(is_restored=lambda: True, shares=lambda *_: [SHARE], is_suspended=bool)
     given = ShareHandlers(replica, None, table, None, list, list, None, known, None)
     call = Call("", {"project": "shop", "person": "ben"})
-    assert await cause_of(given.share(call)) == await cause_of(given.unshare(call)) == "role"
+    assert await cause_of(given.share(call)) == await cause_of(given.remove(call)) == "role"
     state.is_member = True
     assert await cause_of(given.share(call)) == "restored"
     question, other = {"project": "shop", "question": "why?", "limit": 1, "node": "mini"}, replace(AGENT, project="x")
