@@ -15,14 +15,19 @@ from __future__ import annotations
 
 import os
 import select
+import time
 from collections.abc import Iterator
 
 from node.base.system.open_at import open_fifo, open_file, read_file
+from node.base.system.processes import LINUX
+from node.tasks.executor.process_tree import widen
 
 FRAME_BYTES_MAX = min(4096, select.PIPE_BUF)
 HEAD_BYTES = 10
 DATA_BYTES_MAX = FRAME_BYTES_MAX - HEAD_BYTES
-READ_BYTES = 64 * 1024
+READ_BYTES = 256 * 1024
+GATHER_S = 0.001 if LINUX else 0.0
+"""Pause after a read of full frames, so that the node does not wake this process for each. It needs a wide FIFO."""
 COUNT_BYTES = 8
 
 
@@ -59,12 +64,14 @@ class CommandInput:
 
     def __init__(self, folder: int) -> None:
         self._fifo = open_fifo(folder, "input", os.O_RDWR)
+        widen(self._fifo)
         self._count = open_file(folder, "taken", os.O_WRONLY | os.O_CREAT | os.O_EXCL)
         self._poll = select.poll()
         self._pipe = -1
         self._taken = 0
         self._ended = False
         self._frames = b""
+        self._last_read_bytes = 0
         self._unwritten = b""
         self._publish()
 
@@ -80,6 +87,7 @@ class CommandInput:
         self._poll = poll
         reading, self._pipe = os.pipe()
         os.set_blocking(self._pipe, False)
+        widen(self._pipe)
         self._watch()
         return reading
 
@@ -105,7 +113,11 @@ class CommandInput:
         """Read frames and keep the new part of each. After the end of the input, or when the command has closed it,
         everything is discarded.
         """
-        data, at = self._frames + os.read(self._fifo, READ_BYTES), 0
+        if FRAME_BYTES_MAX <= self._last_read_bytes < READ_BYTES:
+            time.sleep(GATHER_S)
+        read = os.read(self._fifo, READ_BYTES)
+        self._last_read_bytes = len(read)
+        data, at = self._frames + read, 0
         fresh = []
         while len(data) - at >= HEAD_BYTES:
             offset, size = (

@@ -111,7 +111,7 @@ async def copy_missing(git: Git, own_git: Git, back: Path, top: Path, revisions:
     if not missing:
         return
     with tempfile.TemporaryFile(dir=back.parent) as pack:
-        args = ["pack-objects", "--stdout", "--delta-base-offset", "-q"]
+        args = ["pack-objects", "--stdout", "--window=0", "--delta-base-offset", "-q"]
         async with git.open(args, git_dir=back, config=TAKE_CONFIG, stdout=pack.fileno()) as process:
             await feed_all(process, b"".join(one + b"\n" for one in missing))
         into = ["unpack-objects", "-q"] if len(missing) < LOOSE_MAX else ["index-pack", "--stdin"]

@@ -252,7 +252,8 @@ async def _copy(git: Git, source: Path, into: Path, commits: Iterable[str]) -> N
     listing = ["rev-list", "--objects", "--no-object-names", "--missing=allow-any", "--stdin", "--not", "--all"]
     ids = await git.run(listing, git_dir=into, env=borrowed, feed=as_lines(commits), stdout_bytes_max=LISTED_BYTES_MAX)
     if missing := await _find_missing(git, into, ids):
-        packing = ["pack-objects", "--delta-base-offset", "-q", str(into / "objects" / "pack" / "pack")]
+        # Existing deltas are kept. A search for new ones has no file names to go by, and takes most of the time.
+        packing = ["pack-objects", "--window=0", "--delta-base-offset", "-q", str(into / "objects" / "pack" / "pack")]
         await git.run(packing, git_dir=into, env=borrowed, config=TAKE_CONFIG, feed=as_lines(missing))
 
 

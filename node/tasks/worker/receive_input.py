@@ -14,7 +14,16 @@ import trio
 from mesh.base.errors import PeerFault
 from mesh.base.names import TaskId
 from mesh.base.ports import Channel, Incoming
-from node.base.messages.tasks import INPUT_KINDS, KIND_TTY, TASK_MESSAGES, Input, InputChunk, InputTaken, TtyState
+from node.base.messages.tasks import (
+    INPUT_BYTES_MAX,
+    INPUT_KINDS,
+    KIND_TTY,
+    TASK_MESSAGES,
+    Input,
+    InputChunk,
+    InputTaken,
+    TtyState,
+)
 from node.base.peers.channels import receive_message
 from node.base.peers.serving import request_of
 from node.base.system.disk import Descriptor
@@ -28,6 +37,8 @@ from node.tasks.state.task import WORKED, Key
 
 LOSSES_S = 0.2
 """Interval at which an executor's count of dropped keys is read."""
+UNCONFIRMED_BYTES_MAX = 512 * 1024
+"""Input in full messages after which it is confirmed; the command line reads eight times as much ahead."""
 SPOOL_S = 0.1
 """Interval at which a cluster's folder is checked for room for more input."""
 
@@ -77,7 +88,10 @@ class InputReceiver:
                         await _write(fifo, frame)
                     taken = read_taken(at)
                     over = not message.data or (taken is not None and taken[1])
-                    await channel.send(TASK_MESSAGES.encode(InputTaken(message.offset + len(message.data), over)))
+                    end = message.offset + len(message.data)
+                    if over or len(message.data) < INPUT_BYTES_MAX or end - offset >= UNCONFIRMED_BYTES_MAX:
+                        await channel.send(TASK_MESSAGES.encode(InputTaken(end, over)))
+                        offset = end
         scope.cancel()
 
     async def _receive_for_cluster(self, channel: Channel, key: Key, scope: trio.CancelScope) -> None:

@@ -20,11 +20,12 @@ import trio
 from mesh.base.errors import OurFault, Refused
 from mesh.base.names import NodeId, base32
 from mesh.base.printable import truncate
+from mesh.base.recent import RateLimit
 from node.base.git.unpack import check_out
 from node.base.messages.auto_setup import NO_INSTALLER
 from node.base.messages.ignored import IgnoredFiles
 from node.base.messages.place import NO_FOLDER
-from node.base.messages.tasks import has_result
+from node.base.messages.tasks import INPUT_KINDS, has_result
 from node.base.operations.protocol import NOTE
 from node.base.supervisor import contained, run_supervised
 from node.base.system.processes import stat_fields
@@ -98,6 +99,10 @@ QUICK_END_S = 0.05
 """A command that ends within this time is never recorded as running, which saves a write."""
 NOTIFICATION_PAUSE_S = 0.002
 """Pause between two reads of an executor's notifications, since a task can write into that pipe too."""
+STEADY_PAUSE_S = 0.04
+"""The pause for a command that keeps printing, so that its lines travel together. A message costs more than a line."""
+QUICK_NOTIFICATIONS = 10
+"""Notifications within a second from which a command counts as printing steadily."""
 TERMINATED_CODE = 143
 NOT_RUN = ("unstarted", "unprepared")
 """Outcomes of a task whose command did not run, so that it has no changes."""
@@ -427,6 +432,9 @@ class TaskRunner:
 
     async def _listen(self, key: Key, executor: ExecutorHandle, nursery: trio.Nursery) -> None:
         """Forward notifications from an executor, and end the nursery when the executor has ended."""
+        # The output of a command with input may be an echo or a reply, for which its caller waits.
+        is_interactive = self._context.store.require(key).spec.kind in INPUT_KINDS
+        quick = RateLimit(QUICK_NOTIFICATIONS, window_s=1.0, keys_max=1)
         while (notification := await executor.wait_notification()) is not None:
             if b"s" in notification and not await self._ends_quickly(executor):
                 # In the background: on a full disk this waits for space, which may only become free when the task ends.
@@ -436,7 +444,10 @@ class TaskRunner:
             else:
                 self._context.signals.wake_output(key)
             # A task can write into this pipe too, so limit how often it is read.
-            await trio.sleep(NOTIFICATION_PAUSE_S)
+            if is_interactive or quick.take(key, trio.current_time()):
+                await trio.sleep(NOTIFICATION_PAUSE_S)
+            else:
+                await trio.sleep(STEADY_PAUSE_S)
         if self._prompts.is_waiting(key):
             self._asking.add(key)
         nursery.cancel_scope.cancel()

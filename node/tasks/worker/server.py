@@ -476,9 +476,13 @@ class TaskServer:
         context = self._context
         last_report: TaskReport | None = None
         install_end = OFFSET_MAX
+        state_changed, task = context.signals.next(key), context.store.get(key)
         while True:
-            changed, state_changed = context.signals.next_output(key), context.signals.next(key)
-            task = context.store.get(key)
+            changed = context.signals.next_output(key)
+            # Reading the task and its settings again for each piece would cost more than sending a line.
+            is_outdated = last_report is None or last_report.ahead > 0 or state_changed.is_set()
+            if is_outdated:
+                state_changed, task = context.signals.next(key), context.store.get(key)
             if only_states and (task is None or task.final):
                 return None
             if task is None:
@@ -496,15 +500,15 @@ class TaskServer:
                     await state_changed.wait()
             if task.final and not pieces:
                 return task
-            report = self._queue.report(task)
-            if report != last_report and not task.final:
-                await channel.send(TASK_MESSAGES.encode(report))
+            if is_outdated and (report := self._queue.report(task)) != last_report:
+                if not task.final:
+                    await channel.send(TASK_MESSAGES.encode(report))
                 last_report = report
             if task.terminal is not None and task.state == "running":
                 return None
             if not pieces:
                 # The queue wakes only the tasks at its front when their positions change.
-                with trio.move_on_after(POSITION_PERIOD_S if report.ahead else math.inf):
+                with trio.move_on_after(POSITION_PERIOD_S if last_report and last_report.ahead else math.inf):
                     await changed.wait()
 
 

@@ -27,6 +27,8 @@ if TYPE_CHECKING:
 
 KEPT_BYTES_MAX = 4 << 20
 """Bytes of input that are read ahead of the worker's confirmation; with more, stdin is not read."""
+PIECE_BYTES = 56 * 1024
+"""Size of a piece that fills one message to the worker; a larger one would need two."""
 PAUSE_S = 0.2
 
 
@@ -100,7 +102,7 @@ class InputSender(threading.Thread):
         if self._unsent or self._sent < 0 or self._said_end:
             return
         at = self._sent - self._start
-        piece = bytes(self._kept[at : at + DATA_BYTES_MAX])
+        piece = bytes(self._kept[at : at + PIECE_BYTES])
         if piece or (self._at_end and not self.interrupted):
             self._unsent, self._said_end = len(piece).to_bytes(4, "big") + piece, not piece
             self._sent += len(piece)
@@ -119,7 +121,7 @@ class InputSender(threading.Thread):
 
     def _read(self) -> None:
         try:
-            data = os.read(0, DATA_BYTES_MAX)
+            data = os.read(0, 4 * PIECE_BYTES)
         except OSError as error:
             raise _Unreadable(error.strerror) from None
         self._kept += data
