@@ -44,6 +44,7 @@ GIT = ["git", "-c", "user.name=t", "-c", "user.email=t@example.invalid"]
 PAUSE_S, LARGE_PAUSE_S = 0.3, 1.5
 """Time in which the worker puts its workspace back."""
 QUICK_RUNS, LARGE_BYTES, NEW_BYTES = 20, 50_000_000, 24_000_000
+LARGE_RUNS = 10
 ARTIFACT_BYTES = 200_000_000
 SMALL_ROUNDS = 3
 
@@ -132,23 +133,38 @@ def table(seed: int) -> bytes:
     return random.Random(seed).randbytes(LARGE_BYTES * 20 // 41).hex("\n", 20).encode() + b"\n"
 
 
-def measure_large(terminal: int, ours: Machines, released: Machines) -> None:
-    print("a change in 50 MB of text; processor seconds of this version, 0.9.0, and rsync with ssh")
+def measure_large(terminal: int, machines: Machines) -> None:
+    print(
+        f"{LARGE_RUNS} runs, each after one more line in 50 MB of text; processor seconds, and those of rsync with ssh"
+    )
+    homes, trees = [machines.folder / "one", machines.folder / "other"], {}
     for kind, path in (("ignored", "data/rows.csv"), ("tracked", "rows.csv")):
-        tree, content = project(ours.folder / f"large-{kind}", 1), table(1)
-        (tree / path).write_bytes(content)
+        tree = project(machines.folder / f"large-{kind}", 1)
+        (tree / path).write_bytes(table(1))
         if kind == "tracked":
             subprocess.run(["git", "add", path], cwd=tree, check=True)
             subprocess.run([*GIT, "commit", "-qm", "rows"], cwd=tree, check=True)
-        commands = [[*machines.run, "--", "test", "-e", path] for machines in (ours, released)]
-        commands.append(by_hand(ours.shared_ssh, ours.folder / f"there-{kind}", None))
-        for command in commands:
-            typed(terminal, tree, command, LARGE_PAUSE_S)
-        for what, at in (("a line more", len(content)), ("an insertion", len(content) // 3)) * 2:
-            content = content[:at] + b"a new line\n" + content[at:]
-            (tree / path).write_bytes(content)
-            now_s, then_s, rsync_s = (typed(terminal, tree, one, LARGE_PAUSE_S).processor_s for one in commands)
-            print(f"  {kind}, {what}: {now_s:.2f}, {then_s:.2f}, {rsync_s:.2f}; ratio {now_s / then_s:.2f}", flush=True)
+        rsync = by_hand(machines.shared_ssh, machines.folder / f"there-{kind}", None)
+        trees[kind] = tree, path, rsync
+        typed(terminal, tree, [*machines.run, "--", "test", "-e", path], LARGE_PAUSE_S)
+        typed(terminal, tree, rsync)
+    spent: dict[str, list[tuple[float, float]]] = {kind: [] for kind in trees}
+    stored = {kind: [0, 0] for kind in trees}
+    for number in range(LARGE_RUNS):
+        for kind, (tree, path, rsync) in trees.items():
+            with (tree / path).open("a") as file:
+                file.write(f"line {number}\n")
+            before = list(map(size_bytes, homes))
+            run = [*machines.run, "--", "sh", "-c", f"tail -n 1 {path} | grep -qx 'line {number}'"]
+            run_s = typed(terminal, tree, run, LARGE_PAUSE_S).processor_s
+            spent[kind].append((run_s, typed(terminal, tree, rsync).processor_s))
+            for end, home in enumerate(homes):
+                stored[kind][end] += size_bytes(home) - before[end]
+    for kind, runs in spent.items():
+        run_s, rsync_s = map(statistics.median, zip(*runs, strict=True))
+        here_mb, there_mb = (size / 1e6 for size in stored[kind])
+        print(f"  {kind}: {run_s:.2f}, rsync {rsync_s:.2f}; stored in all {here_mb:.1f} MB here, {there_mb:.1f} there")
+        print("    each:", *(f"{one:.2f}" for one, _ in runs), flush=True)
 
 
 def measure_artifact(terminal: int, machines: Machines) -> None:
@@ -286,14 +302,13 @@ def main() -> None:
     parser.add_argument("parts", nargs="*", metavar="PART", help="files, large, artifact, small, disk, line")
     parts = parser.parse_args().parts or ["files", "large", "artifact", "small", "disk", "line"]
     with open_shell(os.environ) as terminal, open_machines(program(ROOT)) as ours:
-        if {"files", "large"}.intersection(parts):
+        if "files" in parts:
             with tempfile.TemporaryDirectory() as unpacked, zipfile.ZipFile(built(V0_9_0)) as wheel:
                 wheel.extractall(unpacked)
                 with open_machines(program(Path(unpacked, "hivemesh/packages")), "invite") as released:
-                    if "files" in parts:
-                        measure_files(terminal, ours, released)
-                    if "large" in parts:
-                        measure_large(terminal, ours, released)
+                    measure_files(terminal, ours, released)
+        if "large" in parts:
+            measure_large(terminal, ours)
         if "artifact" in parts:
             measure_artifact(terminal, ours)
         if "small" in parts:

@@ -9,6 +9,7 @@ import hashlib
 import os
 import re
 import shutil
+import tempfile
 import zlib
 from collections.abc import Iterable
 from contextlib import suppress
@@ -66,14 +67,46 @@ def with_checksum(data: bytes, id_bytes: int) -> bytes:
     return data + hashlib.new("sha256" if id_bytes == 32 else "sha1", data, usedforsecurity=False).digest()
 
 
+def loose_path(repository: Path, name: str) -> Path:
+    """Return the file that a loose object with some id has."""
+    return repository / "objects" / name[:2] / name[2:]
+
+
 def write_object(repository: Path, kind: str, content: bytes, *, sha256: bool) -> str:
     """Store a loose object in a repository that nothing else writes to, and return its id."""
     made = object_id(kind, content, sha256=sha256)
-    file = repository / "objects" / made[:2] / made[2:]
+    file = loose_path(repository, made)
     if not file.exists():
         file.parent.mkdir(exist_ok=True)
         file.write_bytes(zlib.compress(b"%s %d\0%s" % (kind.encode(), len(content), content)))
     return made
+
+
+def write_large_blob(repository: Path, size_bytes: int, content: Iterable[bytes], *, sha256: bool) -> str:
+    """Store a loose blob without compression, and return its id. It blocks.
+
+    Raises:
+        ValueError: The content has another size.
+    """
+    head, packer, left_bytes = b"blob %d\0" % size_bytes, zlib.compressobj(0), size_bytes
+    whole = hashlib.new("sha256" if sha256 else "sha1", head, usedforsecurity=False)
+    with tempfile.TemporaryDirectory(prefix="blob-", dir=repository) as folder:
+        with open(f"{folder}/blob", "wb") as out:
+            out.write(packer.compress(head))
+            for data in content:
+                left_bytes -= len(data)
+                if left_bytes < 0:
+                    break
+                whole.update(data)
+                out.write(packer.compress(data))
+            out.write(packer.flush())
+        if left_bytes:
+            raise ValueError("a blob has another size")
+        file = loose_path(repository, whole.hexdigest())
+        file.parent.mkdir(exist_ok=True)
+        if not file.exists():  # It may be a link that an earlier snapshot shares.
+            os.rename(f"{folder}/blob", file)
+    return whole.hexdigest()
 
 
 def cut_history(repository: Path, boundary: Iterable[bytes]) -> None:

@@ -79,6 +79,7 @@ class Git:
         history_bytes: Cache of ``history``: for each work tree, a commit and the estimated size of its history.
         restricted: Cache of ``restricted``: for each work tree, the time of its index, and paths that may be private.
         heads: Cache of ``snapshot``: for each work tree, a commit and its content.
+        piece_starts: Cache of ``split_files``: for committed large files, the positions of their pieces.
         measured: Cache of ``unpack``: the totals of valid trees, by their ids.
         private_repositories: The repository of each folder from :meth:`for_folder`.
     """
@@ -95,6 +96,7 @@ class Git:
         self.history_bytes: dict[Path, tuple[str, int]] = {}
         self.restricted: dict[Path, tuple[int, list[bytes]]] = {}
         self.heads: dict[Path, tuple[str, bytes]] = {}
+        self.piece_starts: dict[str, dict[str, int]] = {}
         self.measured: dict[bytes, TreeTotals] = {}
         self._own = own
         self._trusted_home = trusted_home

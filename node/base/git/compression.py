@@ -40,7 +40,7 @@ def is_incompressible(path: str | Path) -> bool:
 def find_uncompressed(top: Path, paths: Iterable[bytes]) -> set[bytes]:
     """Choose the files that a snapshot stores as they are. It blocks.
 
-    Those are also the large ones that would shrink: an edit travels as a delta, which needs all their bytes again.
+    Those are also the large ones that would shrink: an edit travels in pieces, for which they are read again.
     """
     chosen, left_bytes = set(), UNCOMPRESSED_BYTES_MAX
     for path in paths:

@@ -40,7 +40,9 @@ from node.base.git.parallel import run_both
 from node.base.git.record_state import SnapshotCommit, StagedCheckout, own_boundary, read_branch, record_state
 from node.base.git.repository import BROKEN, NO_TREE, Repository, find_repository, remember
 from node.base.git.restricted import SETTLED_NS, list_restricted
+from node.base.git.split_files import split_files
 from node.base.git.state_commit import write_commit
+from node.base.git.store_large import store_large
 from node.base.git.tree_check import case_clashes
 from node.base.git.tree_refs import cut_tree_refs, storing_tree_refs
 from node.base.git.untracked import (
@@ -107,6 +109,7 @@ class Snapshot:
         indexes_ns: The ctimes of its indexes; the present time for one by which git could miss a write to a file.
         unsure: The files whose content or time may differ from that in another snapshot with the same indexes.
         has_other_branches: It has commits that the history of HEAD lacks.
+        pieces: Id of its commit in pieces, which is sent in its place; empty if all files go whole.
     """
 
     repository: Repository
@@ -128,6 +131,7 @@ class Snapshot:
     indexes_ns: tuple[int, ...] = ()
     unsure: Collection[bytes] = ()
     has_other_branches: bool = False
+    pieces: str = ""
 
 
 async def take_snapshot(
@@ -145,6 +149,7 @@ async def take_snapshot(
     find_known: Callable[[], str] | None = None,
     find_received: FindReceived | None = None,
     with_layout: bool = False,
+    in_pieces: bool = False,
     is_environment: Callable[[str], bool] | None = None,
     declined: Collection[str] = (),
     choose: Callable[[Uncommitted], Awaitable[Choice]] | None = None,
@@ -167,6 +172,7 @@ async def take_snapshot(
         find_known: Names a commit whose history the receiver has, or none; asked only if the whole is too large.
         find_received: Names the files that need no yes, because the receiver has their content.
         with_layout: Also find the empty folders and the broken links; a ``ref`` has none.
+        in_pieces: Also write a commit in pieces, if large files are edited.
         is_environment: Tells by its absolute path whether an untracked folder is left out.
         declined: Untracked files and folders that are left out, and tracked files whose committed version goes.
         choose: Decides on the other files whose content is in no commit; without it, all go.
@@ -187,7 +193,7 @@ async def take_snapshot(
         try:
             make_bare(sent, sha256=repository.sha256, alternates=[repository.objects])
             shared = link_large_objects(earlier, sent) if earlier else {}
-            stage = _Stage(git, repository, sent, Path(folder), commit)
+            stage = _Stage(git, repository, sent, Path(folder), commit, in_pieces=in_pieces)
             shallow = (own_boundary(repository) or ()) if keep_dirty else ()
             cut_history(sent, shallow)
             parent, notes = await _choose_parent(
@@ -221,12 +227,13 @@ async def take_snapshot(
                 boundary = tuple(sorted({*boundary, *shallow}))
             if shared:
                 await _delete_unneeded(git, sent, taken, shared)
+            split = await stage.split(made, earlier, keep_dirty=keep_dirty)
             bases = []
             if keep_dirty:
                 bases = await choose_bases(git, sent, repository, parent, found_bases, base_scope, history)
                 tips = [base.tip for base in bases]
                 git_state, boundary, differences = await record_state(
-                    git, sent, checkouts, made, boundary, history, tips
+                    git, sent, checkouts, split or made, boundary, history, tips
                 )
                 notes += differences
             setup = await setup_in(git, sent, taken) if stage.has(SETUP_PATH) else b""
@@ -242,6 +249,7 @@ async def take_snapshot(
                 indexes_ns=tuple(stage.index_times()),
                 unsure=stage.list_unsure(),
                 has_other_branches=not all(base.is_merged for base in bases),
+                pieces=split.commit if split else "",
             )
             if not with_layout or commit:
                 notes += withheld_notes(dropped, reverted)
@@ -318,7 +326,7 @@ async def _delete_unneeded(git: Git, sent: Path, commit: str, shared: dict[str, 
     listing = ["rev-list", "--objects", "--no-object-names", f"{commit}^{{tree}}"]
     needed = (await git.run(listing, git_dir=sent, stdout_bytes_max=LISTED_BYTES_MAX)).decode().split()
     for name in shared.keys() - set(needed):
-        shared[name].unlink()
+        shared[name].unlink(missing_ok=True)
 
 
 async def _resolve(git: Git, repository: Repository, ref: str) -> str:
@@ -377,15 +385,27 @@ class _Stage:
         folder: Directory for the copies of the indexes.
         commit: Commit to take instead of the work tree, or empty.
         depth: Number of repositories that contain this one.
+        in_pieces: Its edited large files will be split.
     """
 
-    def __init__(self, git: Git, repository: Repository, sent: Path, folder: Path, commit: str, depth: int = 0) -> None:
+    def __init__(
+        self,
+        git: Git,
+        repository: Repository,
+        sent: Path,
+        folder: Path,
+        commit: str,
+        depth: int = 0,
+        *,
+        in_pieces: bool = False,
+    ) -> None:
         self._git = git
         self._repository = repository
         self._sent = sent
         self._folder = folder
         self._commit = commit
         self._depth = depth
+        self._in_pieces = in_pieces
         index = Path(tempfile.mkdtemp(dir=folder)) / "index"
         self._env = {"GIT_INDEX_FILE": str(index), "GIT_OBJECT_DIRECTORY": str(sent / "objects")}
         self._paths: list[bytes] = []
@@ -551,7 +571,12 @@ class _Stage:
         # earlier one.
         options = ("--index-version=4", "--add")  # It shortens the paths, so there is less to write and to read again.
         await self._update_index([path for path in changed if changed[path] == b"D"], *options, "--force-remove")
-        await self._store_files([path for path in changed if changed[path] != b"D"], *options, "--remove")
+        edited = [
+            path for path in changed if self._in_pieces and changed[path] == b"M" and path not in listed.conflicts
+        ]
+        stored = await store_large(self._git, self._run, self._repository, self._sent, edited)
+        others = [path for path in changed if changed[path] != b"D" and path not in stored]
+        await self._store_files(others, *options, "--remove")
         if unread:
             fresh = (entry.partition(b"\t")[::2] for entry in (await self._run("ls-files", "-s", "-z")).split(b"\0"))
             self._local = [path for head, path in fresh if unread.get(path, head) != head]
@@ -786,6 +811,21 @@ class _Stage:
         when_s = dated_s if dated else int(time.time())
         made = write_commit(self._sent, tree, parents, SNAPSHOT_MESSAGE, when_s)
         return SnapshotCommit(made, tree, dated_s, with_history)
+
+    async def split(self, made: SnapshotCommit, earlier: Path | None, *, keep_dirty: bool) -> SnapshotCommit | None:
+        """Write the commit in pieces for the result of :meth:`commit`; None if no file needs it."""
+        if self._commit or not self._in_pieces:
+            return None
+        return await split_files(
+            self._git,
+            self._repository,
+            self._sent,
+            made,
+            earlier,
+            sends_head=made.has_history or keep_dirty,
+            submodules=self._below,
+            converted=self._under_filter,
+        )
 
     async def _read_commit(self, commit: str) -> bytes:
         last, content = self._git.heads.get(self._repository.top, ("", b""))

@@ -109,7 +109,7 @@ async def read_state_commit(git: Git, repository: Path, commit: str, snapshot: s
         PeerFault: It is not a valid state commit of that snapshot.
         GitFailed: The repository cannot be read.
     """
-    both = await _read_bounded(git, repository, ["cat-file", "--batch"], f"{commit}\n{snapshot}\n".encode())
+    both = await read_bounded(git, repository, ["cat-file", "--batch"], f"{commit}\n{snapshot}\n".encode())
     if (first := _COMMIT.match(both)) is None:
         raise BadTree("the git state is not a commit")
     end = both.index(b"\n") + int(first[1]) + 2
@@ -123,7 +123,9 @@ async def read_state_commit(git: Git, repository: Path, commit: str, snapshot: s
         raise BadTree("the git state cannot be decoded") from error
 
 
-async def continue_state(git: Git, sent: Path, commit: str, snapshot: str, tip: str, *, is_committed: bool) -> str:
+async def continue_state(
+    git: Git, sent: Path, commit: str, snapshot: str, tip: str, *, is_committed: bool, pieces: str = ""
+) -> str:
     """Write the state commit for an agent's next turn: HEAD is its last commit, and its other changes are unstaged.
 
     Args:
@@ -133,13 +135,14 @@ async def continue_state(git: Git, sent: Path, commit: str, snapshot: str, tip: 
         snapshot: The earlier snapshot.
         tip: The result, which is the next snapshot.
         is_committed: The agent made that commit; otherwise its last parent is the agent's commit or the snapshot.
+        pieces: The commit in pieces that was sent in the snapshot's place, or empty.
 
     Raises:
         PeerFault: The state exceeds a limit.
         GitFailed: Objects are missing.
     """
-    state = await read_state_commit(git, sent, commit, snapshot)
-    shown = await _read_bounded(git, sent, ["log", "-1", "--date=unix", "--format=%T 0%cd %P", tip])
+    state = await read_state_commit(git, sent, commit, pieces or snapshot)
+    shown = await read_bounded(git, sent, ["log", "-1", "--date=unix", "--format=%T 0%cd %P", tip])
     tree, dated_s, *parents = shown.decode().split()
     changes = {one.path: parse_entries_untrusted(one.entries, id_chars=len(tip)) for one in state.checkouts}
     for path, as_sent in (await _entries_that_differ(git, sent, snapshot, tip)).items():
@@ -167,7 +170,7 @@ def split_at_checkout(path: bytes, folders: Container[bytes]) -> tuple[bytes, by
 
 async def _entries_that_differ(git: Git, repository: Path, commit: str, other: str) -> IndexChanges:
     """List the entries of a commit at the paths where another one differs."""
-    listed = await _read_bounded(git, repository, ["diff-tree", "-r", "-z", "--ignore-submodules=none", commit, other])
+    listed = await read_bounded(git, repository, ["diff-tree", "-r", "-z", "--ignore-submodules=none", commit, other])
     fields = listed.split(b"\0")
     found: IndexChanges = {}
     for head, path in zip(fields[::2], fields[1::2], strict=False):
@@ -176,7 +179,7 @@ async def _entries_that_differ(git: Git, repository: Path, commit: str, other: s
     return found
 
 
-async def _read_bounded(git: Git, repository: Path, args: list[str], feed: bytes = b"") -> bytes:
+async def read_bounded(git: Git, repository: Path, args: list[str], feed: bytes = b"") -> bytes:
     """Run git and end it at the limit, since a few received objects can give any amount of output."""
     output = bytearray()
     async with git.open(args, git_dir=repository, stdout=subprocess.PIPE) as process:

@@ -9,17 +9,20 @@ from __future__ import annotations
 import hashlib
 import re
 import tempfile
-from collections.abc import Collection, Mapping
+from collections.abc import Collection, Iterator, Mapping
+from contextlib import suppress
 from os import fsencode
 from pathlib import Path
 from typing import NamedTuple
 
+import trio
 from trio.to_thread import run_sync
 
 from mesh.base.errors import Refused
 from node.base.git.command import Git
 from node.base.git.unpack import TAKE_CONFIG, list_tree
 
+_FEED_BYTES = 1 << 20
 _MARK = "/.hivemesh-pieces-"
 _PIECE = re.compile(rf"(?s)(.+){re.escape(_MARK)}([0-9a-f]{{40}})/[0-9]{{6}}")
 
@@ -44,6 +47,25 @@ def piece_path(path: str, file_id: str, number: int) -> str:
 def blob_hash(size_bytes: int) -> hashlib._Hash:
     """Start the hash that becomes git's id of a file."""
     return hashlib.sha1(b"blob %d\0" % size_bytes, usedforsecurity=False)
+
+
+async def import_blobs(git: Git, repo: Path, blobs: Iterator[bytes], *, compress: bool) -> None:
+    """Write blobs into one pack, which is later sent without being compressed again. A thread reads them."""
+    config = {"fastimport.unpackLimit": "0", "pack.compression": "1" if compress else "0"}
+    async with git.open(["fast-import", "--quiet", "--depth=0"], git_dir=repo, config=config) as process:
+        assert process.stdin is not None
+        with suppress(trio.BrokenResourceError):  # Git's exit code reports the reason.
+            await run_sync(_feed, process.stdin, blobs)
+
+
+def _feed(stream: trio.abc.SendStream, blobs: Iterator[bytes]) -> None:
+    waiting = bytearray()
+    for blob in blobs:
+        waiting += b"blob\ndata %d\n%s" % (len(blob), blob)
+        if len(waiting) >= _FEED_BYTES:
+            trio.from_thread.run(stream.send_all, bytes(waiting))
+            waiting.clear()
+    trio.from_thread.run(stream.send_all, bytes(waiting))
 
 
 async def list_stored(git: Git, repo: Path, commit: str, below: Collection[str] = (".",)) -> StoredFiles:

@@ -21,7 +21,7 @@ import trio
 
 from mesh.base.errors import Refused
 from node.base.git.bare import cut_history, make_bare, set_work_tree
-from node.base.git.command import Git, GitFailed, feed_all, last_line, split_paths
+from node.base.git.command import Git, GitFailed, last_line, split_paths
 from node.base.git.compression import NO_COMPRESSION
 from node.base.git.mirror import Mirror
 from node.base.git.parallel import run_both
@@ -36,7 +36,7 @@ from node.base.git.tree_check import (
     parse_tree_untrusted,
     refuse_clashes,
 )
-from node.base.messages.transfer import EDIT_HEADER, EDITED_BYTES_MAX, PACK_BYTES_MAX
+from node.base.messages.transfer import PACK_BYTES_MAX
 
 UNPACK_MEMORY_KIB_MAX = 2 << 20
 """Memory that git may use to check a received pack (Linux); with more, git fails and the tree is refused."""
@@ -90,7 +90,7 @@ _IDS_PER_WRITE = 60
 """So many ids fit into the smallest pipe, so writing them cannot block while git waits for its answers to be read."""
 
 
-def _limits(bytes_max: int) -> tuple[str, ...]:
+def limits(bytes_max: int) -> tuple[str, ...]:
     """Return a shell command that limits memory, time and file size, and then executes the command after it."""
     memory = f"ulimit -v {UNPACK_MEMORY_KIB_MAX}; " if sys.platform == "linux" else ""
     blocks = bytes_max // 512 + 2_048
@@ -189,7 +189,7 @@ async def index_pack(git: Git, repo: Path, chunks: AsyncIterator[bytes], config:
         return False
     strict = "--strict=" + ",".join(f"{name}=ignore" for name in _HARMLESS)
     args = ["index-pack", "--stdin", "--fix-thin", strict, f"--max-input-size={PACK_BYTES_MAX}"]
-    wrap = _limits(PACK_BYTES_MAX)
+    wrap = limits(PACK_BYTES_MAX)
     config = {**TAKE_CONFIG, **config}
     async with git.open(args, git_dir=repo, config=config, wrap=wrap, time_limit_s=ARRIVAL_S_MAX) as process:
         assert process.stdin is not None
@@ -199,19 +199,6 @@ async def index_pack(git: Git, repo: Path, chunks: AsyncIterator[bytes], config:
             async for chunk in chunks:
                 await process.stdin.send_all(chunk)
     return True
-
-
-async def unpack_edit(git: Git, repo: Path, pack: bytes) -> None:
-    """Store the one object of a thin pack from another machine, with strict checks and limits.
-
-    ``git index-pack`` would also copy the delta's base, and hash that four times. If this fails, the tree is
-    incomplete, and is refused for that.
-    """
-    if pack.startswith(EDIT_HEADER):
-        args, config = ["unpack-objects", "-q", "--strict"], TAKE_CONFIG | NO_COMPRESSION
-        with suppress(GitFailed):
-            async with git.open(args, git_dir=repo, config=config, wrap=_limits(EDITED_BYTES_MAX)) as process:
-                await feed_all(process, pack)
 
 
 async def count_tree(git: Git, repo: Path, top: str, *, kind: bytes = b"commit") -> TreeTotals:

@@ -189,6 +189,7 @@ class TaskSpec:
         has_chosen_timeout: ``--timeout`` was given. Without it, a ``timeout_s`` of ``TIMEOUT_S_MAX`` means no limit.
         denials_id: Digest of the rules that close files to its agent's commands, or empty. Only tasks with the same
             one share a mirror.
+        pieces: Hexadecimal id of the commit in pieces from which the worker makes ``tree``, or empty.
     """
 
     kind: Annotated[int, Range(1, 255)]
@@ -222,6 +223,7 @@ class TaskSpec:
     place: Place = added_later(NO_PLACE)
     has_chosen_timeout: bool = added_later(False)
     denials_id: Annotated[bytes, Size(0, 16)] = added_later(b"")
+    pieces: Annotated[str, Size(0, 64)] = added_later("")
 
     @property
     def wanted_s(self) -> int:
@@ -772,8 +774,8 @@ SETUP_PATH = ".hivemesh/setup"
 
 
 def packed_commit(spec: TaskSpec) -> str | None:
-    """Return the commit that is sent and cached for a task's tree; it has the files of ``spec.tree``."""
-    return spec.git_state or spec.tree
+    """Return the commit that is sent and cached for a task's tree; it has the tree's files, or their pieces."""
+    return spec.git_state or spec.pieces or spec.tree
 
 
 def has_setup(spec: TaskSpec) -> bool:

@@ -10,8 +10,6 @@ A result consists of lines of text, an empty line and a thin pack, which is abse
 - ``strays COMMIT``, whose other parents are commits that were left on other branches or in a stash;
 - ``left WHAT``, if something was left out, such as ``files`` or ``repositories``;
 - ``fault REASON``, if there is no result.
-
-Small edits of large files come before the tree, each as a thin pack of one object.
 """
 
 from __future__ import annotations
@@ -25,12 +23,6 @@ PACK_CHUNK_BYTES_MAX = 56 * 1024
 """Bytes of a git pack sent in one message."""
 PACK_BYTES_MAX = 1 << 30
 """Bytes of a packed source tree; a larger one is refused before it is sent, and again by the worker."""
-EDITS_MAX = 8
-"""Edits of large files that come ahead of one pack; further ones are part of it."""
-EDITED_BYTES_MAX = PACK_BYTES_MAX // EDITS_MAX
-"""Size of such a file."""
-EDIT_HEADER = b"PACK\0\0\0\2\0\0\0\1"
-"""Start of a pack with one object."""
 KNOWN_COMMITS_MAX = 256
 """Commits that a worker lists as known, newest first; changes since older ones may be transferred again."""
 BOUNDARY_MAX = 100
@@ -62,12 +54,10 @@ class PackChunk:
 
     Attributes:
         resumes: True in the first chunk if it follows the bytes that the worker has kept.
-        is_edit: It is no part, but a whole thin pack with one large file, which the following pack lacks.
     """
 
     data: Annotated[bytes, Size(1, PACK_CHUNK_BYTES_MAX)]
     resumes: bool = False
-    is_edit: bool = False
 
 
 REFS_MAX = 20

@@ -111,7 +111,7 @@ class Work:
         party = await party_with_tools(self._node, call)
         if party.kind == "task":
             raise Refused("a delegated task runs commands only where it is", reason="agent_limit", hint="use the shell")
-        folder = self._folder(call, party)
+        folder = await self._folder(call, party)
         deadline = trio.current_time() + RUN_WAIT_S
 
         async def run_later(again: Call) -> None:
@@ -170,7 +170,8 @@ class Work:
         """Start a task or job for an agent, at once or after an earlier one."""
         party, order = await party_with_tools(self._node, call), read_order(call)
         caller = call.agent and replace(call.agent, address=party.session or party.task)
-        one = Submission(base32(self._context.entropy(16)), party, caller, self._folder(call, party), order)
+        folder = await self._folder(call, party)
+        one = Submission(base32(self._context.entropy(16)), party, caller, folder, order)
         earlier = self._find(call, party, order.after) if order.after else None
         self._starter.machine(order)
 
@@ -265,7 +266,7 @@ class Work:
             raise Refused("the calling task does not run on this machine", reason="caller_unknown")
         return task
 
-    def _folder(self, call: Call, party: Party) -> str:
+    async def _folder(self, call: Call, party: Party) -> str:
         """Return the folder whose tree is sent: that of the caller's session, never one that it names."""
         if party.kind == "task":
             task = self._own_task(party)
@@ -275,7 +276,7 @@ class Work:
                     reason="agent_limit",
                     hint="do the work in this task",
                 )
-            return first_tree(self._context, task)
+            return await first_tree(self._context, task)
         if party.kind == "session":
             folders = [
                 one.folder for one in self._node.get(WATCHER).running() if one.key == (party.agent, party.session)

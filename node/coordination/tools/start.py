@@ -20,6 +20,7 @@ from node.base.agents.catalog import JOB_AGENTS, keeps_budget
 from node.base.agents.registry import DEFAULT
 from node.base.features import Node
 from node.base.git.bare import make_bare, quoted, set_work_tree
+from node.base.git.join_files import join_files
 from node.base.messages.prompt import PROMPT_BYTES_MAX
 from node.base.messages.tasks import ARGV_BYTES_MAX, KIND_AGENT, AskCapacity
 from node.base.operations.call import Call
@@ -195,14 +196,14 @@ class Starter:
         return agents[:1] if member else agents
 
 
-def first_tree(context: TaskContext, task: Task) -> str:
+async def first_tree(context: TaskContext, task: Task) -> str:
     """Return a repository of the node's own whose only commit is the tree with which a task began; empty if it has no
     tree.
 
     The task's own repository is never used, because git would run the commands in its settings outside the sandbox.
 
     Raises:
-        OurFault: It cannot be written.
+        OurFault, Refused: It cannot be written.
     """
     mirror, commit, top = context.mirror_of(task), task.spec.tree, context.folder_of(task.key) / "submitted"
     if mirror is None or commit is None:
@@ -212,14 +213,16 @@ def first_tree(context: TaskContext, task: Task) -> str:
         try:
             make_bare(top / ".git", sha256=len(commit) == 64, alternates=[mirror.objects])
             set_work_tree(top / ".git", None, sha256=len(commit) == 64)
-            with open(top / ".git" / "config", "ab") as config:
-                config.write(b"[hivemesh]\n\tproject = " + quoted(task.spec.project) + b"\n")
+            config = top / ".git" / "config"
+            config.write_bytes(config.read_bytes() + b"[hivemesh]\n\tproject = " + quoted(task.spec.project) + b"\n")
             for name in ("HEAD", "shallow"):
                 (top / ".git" / name).write_text(f"{commit}\n")
         except OSError as error:
             raise OurFault(
                 f"the tree for the new task cannot be stored: {error.strerror}", hint="check the disk"
             ) from None
+    if task.spec.pieces:
+        await join_files(context.isolated_git, top / ".git", task.spec.pieces)
     return os.fspath(top)
 
 

@@ -24,6 +24,7 @@ from mesh.base.printable import one_line, truncate
 from node.base import replies
 from node.base.features import Node
 from node.base.git.bare import cut_history, make_bare
+from node.base.git.join_files import join_files
 from node.base.git.tree_check import is_git_name
 from node.base.git.unpack import TAKE_CONFIG, count_tree, index_pack, read_chunks
 from node.base.messages.extra_files import some_paths
@@ -169,6 +170,8 @@ class UnclaimedWork:
             repo, sha256=len(sent) == 64, alternates=[m / "objects" for m in self._context.mirrors_needed_by(task)]
         )
         cut_history(repo, task.spec.boundary)
+        if task.spec.pieces:
+            await join_files(git, repo, task.spec.pieces)
         async with aclosing(read_chunks(result, head.size)) as chunks:
             await index_pack(git, repo, chunks)
         run = partial(git.run, cwd=target, env={"GIT_DIR": str(repo)}, config=TAKE_CONFIG)

@@ -25,6 +25,7 @@ import trio
 from mesh.base.errors import MeshError, OurFault, Refused, Usage
 from node.base.git.bare import add_alternate, read_alternates, update_alternates
 from node.base.git.command import GitFailed, last_line
+from node.base.git.join_files import join_files
 from node.base.git.repository import Repository, are_clones, find_repository
 from node.base.messages.tasks import is_from_plain_folder
 from node.base.system.disk import replace_file
@@ -164,6 +165,9 @@ class Results:
                 hint = f"for its other files: hivemesh apply {task.text_id[:12]} {options}"
                 hint += "; hivemesh undo brings back files that this replaces"
             raise Usage(f"that task has no changes to show or apply{': ' * bool(why)}{why}", hint=hint)
+        if task.spec.pieces:  # The store may have deleted the whole files with the result's ref.
+            with suppress(Refused):  # Git names what is missing, if it needs them.
+                await join_files(self._context.isolated_git, self.repository_of(task), task.spec.pieces)
         return task
 
     async def _borrow_from_store(self, task: Task) -> None:

@@ -25,7 +25,9 @@ from mesh.base.errors import MeshError, OurFault, Refused
 from mesh.base.printable import truncate
 from node.base.git.bare import add_alternate, cut_history, make_bare
 from node.base.git.command import GitFailed, last_line
+from node.base.git.join_files import join_files
 from node.base.git.parallel import run_both
+from node.base.git.split_files import drop_whole_files
 from node.base.git.stored_files import StoredFiles, write_stored
 from node.base.git.tree_check import refuse_clashes
 from node.base.git.unpack import TAKE_CONFIG, count_tree, index_pack, is_case_sensitive, list_tree, read_chunks
@@ -210,6 +212,8 @@ class _Import:
             Refused, PeerFault: The result is invalid, or the user's repository is missing.
         """
         await self.prepare()
+        if self._task.spec.pieces:
+            await join_files(self._git, self._back, self._task.spec.pieces)
         try:
             async with aclosing(read_chunks(result, self._head.size)) as chunks:
                 await run_both(self._check_repository, partial(index_pack, self._git, self._back, chunks))
@@ -241,6 +245,7 @@ class _Import:
         refs = {self._ref: head.tip, f"{self._ref}-left": head.unmerged}
         await store.change((f"update {ref} {commit}" for ref, commit in refs.items() if commit), self._back)
         add_alternate(self._back, store.git_dir / "objects")
+        drop_whole_files(self._folder / "sent", self._back)  # The store has them now.
         if head.tip and not is_kept:  # Jobs and agents go on with the commit in the clone.
             await store.lend([head.tip])
         if head.unmerged:

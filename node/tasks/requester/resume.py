@@ -11,6 +11,8 @@ from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass, field
 from pathlib import Path
 
+import trio
+
 from mesh.base.errors import OurFault, Refused, Usage
 from mesh.base.names import TaskId, base32
 from node.base.agents.prompt_text import Author, prompt_for
@@ -19,6 +21,7 @@ from node.base.git.command import GitFailed
 from node.base.git.history import History
 from node.base.git.repository import find_repository
 from node.base.git.snapshot import setup_in
+from node.base.git.split_files import drop_whole_files
 from node.base.git.state_commit import continue_state
 from node.base.git.tree_refs import copy_tree_refs
 from node.base.git.unpack import list_tree
@@ -199,6 +202,7 @@ async def _continue(
         new_task, _ = with_workspace(context, new_task, follow_up.workspace, is_agreed=spec.workspace is not None)
         async with limited_task(context, new_task, follow_up.calling_agent) as limited:
             task = await with_earlier_config(context, limited, before)
+            await trio.to_thread.run_sync(drop_whole_files, folder / "sent")
             await context.store.put(task)
     mark_checked()
     context.env_values.put(key, follow_up.env)
@@ -288,7 +292,8 @@ async def _with_agents_tree(context: TaskContext, before: Task, folder: Path) ->
     tree = await _prepare_tree(context, before, folder)
     setup = await setup_in(context.isolated_git, folder / "sent", tree) if tree and before.spec.setup else b""
     git_state = await _next_git_state(context, before, folder / "sent")
-    return dataclasses.replace(before.spec, tree=tree, setup=setup, git_state=git_state)
+    pieces = before.spec.pieces if tree == before.spec.tree else ""
+    return dataclasses.replace(before.spec, tree=tree, setup=setup, git_state=git_state, pieces=pieces)
 
 
 async def _without_declined(context: TaskContext, before: Task, follow_up: FollowUp) -> Task:
@@ -349,7 +354,13 @@ async def _next_git_state(context: TaskContext, before: Task, sent: Path) -> str
     if not (spec.git_state and spec.tree and result and result.tip):
         return spec.git_state
     return await continue_state(
-        context.isolated_git, sent, spec.git_state, spec.tree, result.tip, is_committed=not result.uncommitted
+        context.isolated_git,
+        sent,
+        spec.git_state,
+        spec.tree,
+        result.tip,
+        is_committed=not result.uncommitted,
+        pieces=spec.pieces,
     )
 
 

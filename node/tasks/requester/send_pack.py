@@ -5,7 +5,7 @@ from __future__ import annotations
 import logging
 import os
 import tempfile
-from collections.abc import Collection, Iterable, Mapping
+from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, field
 from functools import partial
 from pathlib import Path
@@ -19,7 +19,7 @@ from mesh.base.recent import put_newest
 from node.base.git.bare import add_alternate, read_alternates
 from node.base.git.command import Git, GitFailed, feed_all
 from node.base.git.compression import NO_COMPRESSION, has_mostly_incompressible
-from node.base.git.edits import borrowing, list_edits, pack_large_edits, parent_of
+from node.base.git.edits import borrowing, list_edits, parent_of
 from node.base.git.history import estimate_pack, fits
 from node.base.git.parallel import run_both
 from node.base.git.snapshot import explain
@@ -50,7 +50,6 @@ class _Pack:
     file: IO[bytes]
     commit: str
     known: frozenset[bytes]
-    edits: dict[bytes, bytes]
     written: trio.Event = field(default_factory=trio.Event)
 
 
@@ -123,17 +122,14 @@ class PackSender:
 
         async def write(pack: _Pack) -> None:
             if not pack.written.is_set():
-                await write_pack(git, sent, commit, pack.file.fileno(), known, earlier, pack.edits)
+                await write_pack(git, sent, commit, pack.file.fileno(), known, earlier)
                 pack.written.set()
 
         pack = self._packs.get(key)
         if pack is None or pack.commit != commit or not pack.written.is_set() or not pack.known.issubset(known):
-            edits = await pack_large_edits(git, sent, commit, earlier)
             self.release(key)
             file = tempfile.TemporaryFile(dir=sent)  # noqa: SIM115 - closed by release
-            pack = self._packs[key] = _Pack(file, commit, frozenset(known), edits)
-        for edit in pack.edits.values():
-            await channel.send(TASK_MESSAGES.encode(PackChunk(edit, is_edit=True)))
+            pack = self._packs[key] = _Pack(file, commit, frozenset(known))
         self._progress[key] = 0, 0
         try:
             await run_both(partial(write, pack), partial(self._forward, channel, key, pack, want))
@@ -199,13 +195,7 @@ def sent_tree(context: TaskContext, task: Task) -> Path:
 
 
 async def write_pack(
-    git: Git,
-    sent: Path,
-    commit: str,
-    pack: int,
-    known: Iterable[bytes] = (),
-    earlier: Mapping[bytes, Path] = {},
-    apart: Collection[bytes] = (),
+    git: Git, sent: Path, commit: str, pack: int, known: Iterable[bytes] = (), earlier: Mapping[bytes, Path] = {}
 ) -> None:
     """Write a pack with everything that a commit reaches and the receiver does not have.
 
@@ -216,7 +206,6 @@ async def write_pack(
         pack: Descriptor of an empty file.
         known: Commits that the receiver has; unknown ones are ignored.
         earlier: Those of them that are earlier snapshots, each with its repository; the oldest first.
-        apart: Files that the receiver gets in another way.
 
     Raises:
         Refused: Objects are missing, or the pack is larger than PACK_BYTES_MAX.
@@ -231,10 +220,10 @@ async def write_pack(
     try:
         common = recent or await _find_common(git, sent, env, known)
         try:
-            if recent and not apart and (edits := await list_edits(git, sent, commit, repos, recent[0].hex(), env)):
+            if recent and (edits := await list_edits(git, sent, commit, repos, recent[0].hex(), env)):
                 await _pack_objects(git, sent, env, [], edits, pack, config)
             else:
-                await _pack(git, sent, env, commit, [*common, *apart], pack, config, may_be_large=not recent)
+                await _pack(git, sent, env, commit, common, pack, config, may_be_large=not recent)
         except GitFailed:
             # If one of those commits is incomplete here, git fails before it writes.
             if not common or os.fstat(pack).st_size:

@@ -21,6 +21,7 @@ from node.base.git.bare import copy_bare
 from node.base.git.caller_index import find_caller_index
 from node.base.git.repository import Repository, find_repository
 from node.base.git.snapshot import Snapshot, take_snapshot, withheld_notes
+from node.base.git.split_files import drop_whole_files
 from node.base.git.untracked import check_new_untracked
 from node.base.messages.agents import AgentSpec
 from node.base.messages.auto_setup import AutoSetup
@@ -306,7 +307,7 @@ class TaskSubmitter:
         draft.withheld = choice.withheld
         auto_setup = await self._set_up(draft, snapshot, further) if snapshot else None
         if snapshot and request.detach and not self._is_linked(request.node):
-            await keep_snapshot(context, folder / "sent", snapshot.git_state or snapshot.commit)
+            await keep_snapshot(context, folder / "sent", snapshot.git_state or snapshot.pieces or snapshot.commit)
         spec = dataclasses.replace(
             self._spec(request, draft.command, snapshot, draft.timeout_s),
             artifacts=request.artifacts,
@@ -350,6 +351,8 @@ class TaskSubmitter:
                 context, limited, repository, commit, draft.attached, request.calling_agent
             )
             task = self._offered_at_once(task)
+            if task.spec.pieces:  # Nothing more reads the files here.
+                await trio.to_thread.run_sync(drop_whole_files, context.folder_of(task.key) / "sent")
             await context.store.put(task)
         if request.agent is not None and not (snapshot or request.artifacts or draft.attached):
             notes = ("no files are sent to the agent, and files that it writes do not come back",)
@@ -391,6 +394,7 @@ class TaskSubmitter:
             tree=snapshot.commit,
             boundary=snapshot.boundary,
             git_state=snapshot.git_state,
+            pieces=snapshot.pieces,
             setup=setup,
             extra_files=extra_files,
         )
@@ -530,6 +534,7 @@ class TaskSubmitter:
             caller_index=find_caller_index(repository, run_request.git_variables) if run_request.keep_dirty else None,
             base_scope=base_scope(self._context, requests),
             with_layout=True,
+            in_pieces=run_request.terminal is None,  # A terminal's copy lasts, and its changes are fetched often.
             is_environment=is_environment if self._installs(run_request, repository) else None,
         )
         snapshot = await agreed_snapshot(consent_for(self._context, repository, requests), sent, take)
@@ -559,6 +564,7 @@ class TaskSubmitter:
             setup=setup,
             boundary=snapshot.boundary,
             git_state=snapshot.git_state,
+            pieces=snapshot.pieces,
         )
 
     def _new_task(self, key: Key, run_request: RunRequest, spec: TaskSpec, snapshot: Snapshot | None) -> Task:

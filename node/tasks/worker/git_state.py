@@ -46,7 +46,7 @@ async def store_git_state(git: Git, folder: Path, spec: TaskSpec) -> None:
     if not spec.git_state:
         return
     try:
-        state = await read_state_commit(git, folder / "repo", spec.git_state, str(spec.tree))
+        state = await read_state_commit(git, folder / "repo", spec.git_state, spec.pieces or str(spec.tree))
     except (BadTree, GitFailed) as fault:  # The cause may be a damaged mirror.
         raise Refused(fault.message, reason="bad_tree") from fault
     try:

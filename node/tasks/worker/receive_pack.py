@@ -20,10 +20,13 @@ import trio
 from mesh.base.errors import PeerFault, Refused, Unreachable
 from mesh.base.names import NodeId
 from mesh.base.ports import Channel
+from node.base.git.command import Git, GitFailed, last_line
+from node.base.git.join_files import join_files
 from node.base.git.mirror import Mirror
-from node.base.git.unpack import take_tree_untrusted, unpack_edit
-from node.base.messages.tasks import TASK_MESSAGES, packed_commit
-from node.base.messages.transfer import EDITS_MAX, PACK_BYTES_MAX, PackChunk, PackEnd, WantPack
+from node.base.git.tree_check import refuse_clashes
+from node.base.git.unpack import count_tree, is_case_sensitive, take_tree_untrusted
+from node.base.messages.tasks import TASK_MESSAGES, TaskSpec, packed_commit
+from node.base.messages.transfer import PACK_BYTES_MAX, PackChunk, PackEnd, WantPack
 from node.base.peers.channels import receive_message
 from node.base.system.free_space import DISK_FREE_BYTES_MIN
 from node.base.system.remove import remove_parts
@@ -175,6 +178,7 @@ async def _receive(
         await take_tree_untrusted(git, folder, commit, chunks, mirror, transfer.boundary)
         if not transfer.of_extra_files:
             await store_git_state(git, folder, task.spec)
+            await _join_pieces(git, folder, task.spec)
 
     async with (
         nullcontext()
@@ -203,6 +207,19 @@ async def _receive(
     return chunks.end
 
 
+async def _join_pieces(git: Git, folder: Path, spec: TaskSpec) -> None:
+    """Make the tree of a task from its commit in pieces, if it has one, and check it like any received tree."""
+    if not spec.pieces:
+        return
+    if await join_files(git, folder / "repo", spec.pieces) != spec.tree:
+        raise Refused("the received pieces belong to another tree", reason="bad_tree")
+    try:
+        totals = await count_tree(git, folder / "repo", str(spec.tree))
+    except GitFailed as failed:
+        raise Refused(f"the joined tree cannot be read: {last_line(failed.text)}", reason="bad_tree") from failed
+    refuse_clashes(totals, case_sensitive=is_case_sensitive(folder))
+
+
 async def _ask(
     context: TaskContext,
     channel: Channel,
@@ -213,30 +230,26 @@ async def _ask(
 ) -> _PackStream:
     # The requester waits to be asked for the tree, but not for these, so that round trip can be saved.
     if transfer.of_extra_files and known == (bytes.fromhex(transfer.commit),):
-        return _PackStream(context, channel, transfer.folder, None, is_over=True)
+        return _PackStream(context, channel, None, is_over=True)
     want = WantPack(known, of_extra_files=transfer.of_extra_files)
     if kept is not None:
         want = replace(want, kept_bytes=kept.size_bytes, kept_hash=await hash_prefix(kept.file, kept.size_bytes))
     await channel.send(TASK_MESSAGES.encode(want))
-    return _PackStream(context, channel, transfer.folder, kept)
+    return _PackStream(context, channel, kept)
 
 
 class _PackStream:
     """Chunks of a pack, as they arrive on a channel; the kept start comes first if the requester resumes.
-
-    Edits of large files go straight into the folder's ``repo``.
 
     Attributes:
         end: Message after the last chunk.
     """
 
     def __init__(
-        self, context: TaskContext, channel: Channel, folder: Path, kept: PartialPack | None, *, is_over: bool = False
+        self, context: TaskContext, channel: Channel, kept: PartialPack | None, *, is_over: bool = False
     ) -> None:
         self._context = context
         self._channel = channel
-        self._folder = folder
-        self._edits = 0
         self._kept = kept
         self._after_kept = b""
         self._over = is_over
@@ -269,16 +282,9 @@ class _PackStream:
     async def _receive(self) -> bytes:
         if self._over:
             raise StopAsyncIteration
-        with trio.move_on_after(CHUNK_WAIT_S) as waiting:
+        with trio.move_on_after(CHUNK_WAIT_S):
             message = await receive_message(self._channel)
             if isinstance(message, PackChunk):
-                if message.is_edit:
-                    self._edits += 1
-                    if self._edits > EDITS_MAX:
-                        raise PeerFault("the requesting machine sent too many edits of large files")
-                    waiting.deadline = math.inf
-                    await unpack_edit(self._context.isolated_git, self._folder / "repo", message.data)
-                    return await self._receive()
                 if not message.resumes:
                     return message.data
                 if self._kept is None or self._came_bytes:

@@ -134,6 +134,8 @@ def read_offer_untrusted(offer: Offer, mesh: bytes, peer: NodeId, public_key: by
         raise Malformed("the offer's tree is not a commit id")
     if (state := body.spec.git_state) and not (is_commit_id(state) and len(state) == len(body.spec.tree or "")):
         raise Malformed("the offer's git state does not fit its tree")
+    if (pieces := body.spec.pieces) and not (is_commit_id(pieces) and len(pieces) == len(body.spec.tree or "")):
+        raise Malformed("the offer's commit in pieces does not fit its tree")
     if state and (body.spec.step or body.spec.terminal):
         raise Malformed("the offer has a git state for a job or a terminal")
     extra = body.spec.extra_files

@@ -17,6 +17,7 @@ from trio.to_thread import run_sync
 from mesh.base.errors import MeshError
 from node.base.git.bare import make_bare, read_alternates
 from node.base.git.command import Git
+from node.base.git.join_files import join_from
 from node.base.git.unpack import TAKE_CONFIG, index_pack, read_chunks
 from node.base.system.cache import measure
 from node.base.system.files import inner_place, opened_folder, read_inner, read_plain
@@ -122,6 +123,7 @@ async def bundle_result(git: Git, folder: Path, mirrors_dir: Path, base: str | N
                 alternates = [lender / "objects", folder / "back/objects"]
                 make_bare(repo, sha256=len(max(refs.values())) == 64, alternates=alternates)
                 (repo / "shallow").write_bytes(read_plain(lender / "shallow", _LIST_BYTES_MAX) or b"")
+                await join_from(git, repo, lender, base)
                 with suppress(MeshError):  # ``back`` may still have enough for a patch.
                     async with aclosing(read_chunks(result.fileno(), head.size)) as chunks:
                         await index_pack(git, repo, chunks)

@@ -29,6 +29,7 @@ from node.base.agents.pricing import PRICES
 from node.base.config.egress_rules import read_head_untrusted
 from node.base.git.command import Git
 from node.base.git.index import changed_index, parse_entries_untrusted
+from node.base.git.join_files import parse_manifest_untrusted
 from node.base.git.state_commit import parse_state_untrusted
 from node.base.git.tree_check import measure, parse_tree_untrusted
 from node.base.git.unpack import _read_trees_untrusted, take_tree_untrusted
@@ -36,6 +37,7 @@ from node.base.journal import store as journal_store
 from node.base.journal.journal import Journal
 from node.base.messages.agents import AgentSpec
 from node.base.messages.git_state import Branch, CheckoutState, GitState
+from node.base.messages.large_files import FilePart, Manifest, SplitFile
 from node.base.messages.tasks import TASK_MESSAGES, Answer, AnswerBody, Offer, OfferBody, Output, OutputGap, TaskSpec
 from node.base.messages.transfer import ResultChunk
 from node.base.system.open_at import open_folder
@@ -343,6 +345,10 @@ TASKS = {
         take_answer, (encode(AnswerBody(ME, b"r" * 16, b"d" * 32, 1, 2_000)),)
     ),
     "node.base.git.index.parse_entries_untrusted": Target(take_entries, (ENTRIES,)),
+    "node.base.git.join_files.parse_manifest_untrusted": Target(
+        lambda data: parse_manifest_untrusted(data, id_chars=40),
+        (encode(Manifest((SplitFile(b"data/rows.csv", False, bytes(20), (FilePart(bytes(20), 7, 9),)),))),),
+    ),
     "node.base.git.state_commit.parse_state_untrusted": Target(take_state, (encode(GitState(CHECKOUTS)),)),
     "node.tasks.executor.upstream_proxy.proxied_request_untrusted": Target(
         take_proxied_request, (b"POST http://x.org/a HTTP/1.1\r\nHost: x.org\r\nContent-Length: 2\r\n\r\n",)

@@ -101,7 +101,8 @@ async def _list_staged(context: TaskContext, task: Task) -> list[tuple[str, str]
     commit = task.spec.git_state
     if not commit:
         return []
-    state = await read_state_commit(context.isolated_git, sent_tree(context, task), commit, str(task.spec.tree))
+    sent = task.spec.pieces or str(task.spec.tree)
+    state = await read_state_commit(context.isolated_git, sent_tree(context, task), commit, sent)
     versions = []
     for checkout in state.checkouts:
         for inner, stages in parse_entries_untrusted(checkout.entries, id_chars=len(commit)).items():

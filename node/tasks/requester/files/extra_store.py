@@ -22,17 +22,14 @@ from mesh.base.errors import Refused
 from mesh.base.printable import escaped_exactly
 from node.base.git.bare import make_bare, object_id
 from node.base.git.command import Git
-from node.base.git.compression import LARGE_BYTES, NO_COMPRESSION, is_incompressible
+from node.base.git.compression import LARGE_BYTES, is_incompressible
 from node.base.git.mirror import Mirror
 from node.base.git.plain_folder import FIXED_DATES
-from node.base.git.stored_files import blob_hash, piece_path
+from node.base.git.stored_files import blob_hash, import_blobs, piece_path
 from node.base.messages.extra_files import CHANGED_TIMES_BYTES_MAX, EMPTY_MARK, stored_path
 from node.base.pieces import LARGE_FILE_BYTES, cut
 from node.tasks.requester.files.extra_listing import Listing
 from node.tasks.state.ignored_files import SETTLED_NS
-
-_FEED_BYTES = 1 << 20
-_CONFIG = {"fastimport.unpackLimit": "0", "pack.compression": "1"}
 
 
 def find_stored(mirror: Mirror, listing: Listing, names: Collection[str]) -> tuple[str, bytes] | None:
@@ -104,9 +101,9 @@ async def _store_new(git: Git, mirror: Mirror, listing: Listing, record: Path, s
         stored = {piece_id for one in known.values() for piece_id in one.split()[1:]}
         as_they_are = await trio.to_thread.run_sync(_find_incompressible, listing, ids)
         if as_they_are:
-            await _import(git, repo, _blobs(listing, times, as_they_are, ids, stored), _CONFIG | NO_COMPRESSION)
+            await import_blobs(git, repo, _blobs(listing, times, as_they_are, ids, stored), compress=False)
         others = [path for path in states if path not in ids and path not in as_they_are]
-        await _import(git, repo, _blobs(listing, times, others, ids, stored), _CONFIG)
+        await import_blobs(git, repo, _blobs(listing, times, others, ids, stored), compress=True)
         commit = await _commit(git, repo, listing, times, ids)
         mirror.store_pack(repo, commit)
         known = {states[path]: ids[path] for path, found in listing.files.items() if found.st_ctime_ns < settled_ns}
@@ -137,24 +134,6 @@ def _load(mirror: Mirror, record: Path) -> tuple[str, int, dict[str, str]]:
 def _find_incompressible(listing: Listing, stored: Collection[str]) -> list[str]:
     large = (path for path, found in listing.files.items() if found.st_size >= LARGE_BYTES and path not in stored)
     return [path for path in large if is_incompressible(listing.top / path)]
-
-
-async def _import(git: Git, repo: Path, blobs: Iterator[bytes], config: Mapping[str, str]) -> None:
-    """Write blobs into one pack, which is later sent without being compressed again."""
-    async with git.open(["fast-import", "--quiet", "--depth=0"], git_dir=repo, config=config) as process:
-        assert process.stdin is not None
-        with suppress(trio.BrokenResourceError):  # Git's exit code reports the reason.
-            await trio.to_thread.run_sync(_feed, process.stdin, blobs)
-
-
-def _feed(stream: trio.abc.SendStream, blobs: Iterator[bytes]) -> None:
-    waiting = bytearray()
-    for blob in blobs:
-        waiting += b"blob\ndata %d\n%s" % (len(blob), blob)
-        if len(waiting) >= _FEED_BYTES:
-            trio.from_thread.run(stream.send_all, bytes(waiting))
-            waiting.clear()
-    trio.from_thread.run(stream.send_all, bytes(waiting))
 
 
 def _blobs(

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import os
-import random
 import shutil
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
@@ -14,10 +13,8 @@ import pytest
 import trio
 
 from mesh.base.errors import Unreachable
-from node.base.git import edits, mirror, unpack
-from node.base.git.bare import list_loose
 from node.base.messages.tasks import TASK_MESSAGES
-from node.base.messages.transfer import EDITS_MAX, PackChunk
+from node.base.messages.transfer import PackChunk
 from node.tasks.launcher.bwrap import Sandbox
 from node.tasks.requester import send_pack
 from node.tasks.requester.request import RunRequest
@@ -109,78 +106,6 @@ async def test_a_missing_or_damaged_mirror_is_not_needed(tmp_path: Path):
             (folder / "a").write_text(f"and {text}")
             assert (await two.run(folder))[1].endswith(text), "the mirror was made again"
             assert two.packs()
-
-
-@pytest.fixture
-def lower_threshold(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(edits, "LARGE_FILE_BYTES", 100_000)
-
-
-def with_large_files(tmp_path: Path, count: int = 1) -> tuple[Path, bytes]:
-    folder, content = make(tmp_path / "shop", {"a": "1\n"}), random.Random(1).randbytes(edits.LARGE_FILE_BYTES + 1000)
-    for number in range(count):
-        (folder / f"large{number}").write_bytes(content)
-    sh(folder, "add", "-A")
-    sh(folder, "commit", "-qm", "two")
-    return folder, content
-
-
-async def run_edited(two: Pair, folder: Path, content: bytes) -> list[Path]:
-    """Send another version of a large file, check what arrives, and return the mirror's loose objects."""
-    (folder / "large0").write_bytes(content)
-    _, text = await two.run(folder, "git fsck --no-dangling && git status --short && git hash-object large0")
-    assert text.split() == [*sh(folder, "status", "--short").split(), *sh(folder, "hash-object", "large0").split()]
-    return [file for store in two.mini.folder.glob("repos/*/*.git") for file in list_loose(store).values()]
-
-
-@pytest.mark.usefixtures("lower_threshold")
-@pytest.mark.parametrize("harm", ["lost base", "damaged", "other count"])
-async def test_after_an_edit_that_cannot_be_used_all_is_sent(
-    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, harm: str
-):
-    folder, content = with_large_files(tmp_path)
-    pack_edit = edits.pack_edit
-    async with pair(tmp_path) as two:
-        await two.run(folder)
-        [base] = await run_edited(two, folder, content + b"1")
-        if harm == "lost base":
-            base.unlink()
-        elif harm == "damaged":
-            monkeypatch.setattr(edits, "pack_edit", lambda *versions: pack_edit(*versions)[:-40])
-        else:
-            monkeypatch.setattr(unpack, "EDIT_HEADER", b"PACK\0\0\0\2\0\0\0\2")
-        assert set(await run_edited(two, folder, content + b"2")) <= {base}
-
-
-@pytest.mark.usefixtures("lower_threshold")
-@pytest.mark.parametrize("sent_max", [EDITS_MAX, EDITS_MAX + 1])
-async def test_the_edits_of_one_tree_are_bounded(tmp_path: Path, monkeypatch: pytest.MonkeyPatch, sent_max: int):
-    folder, content = with_large_files(tmp_path, EDITS_MAX + 1)
-    monkeypatch.setattr(edits, "EDITS_MAX", sent_max)
-    async with pair(tmp_path) as two:
-        await two.run(folder)
-        for number in range(EDITS_MAX + 1):
-            (folder / f"large{number}").write_bytes(content + b"%d" % number)
-        if sent_max == EDITS_MAX:
-            assert len(await run_edited(two, folder, content + b"0")) == EDITS_MAX
-        else:
-            begun = await two.asks.start(RunRequest(two.mini.node, ["true"], cwd=folder))
-            assert (await two.asks.wait_final(begun.task.key)).state == "refused"
-            assert len(two.packs()) == 1
-
-
-@pytest.mark.usefixtures("lower_threshold")
-async def test_old_edits_go_when_the_packs_are_combined(tmp_path: Path, monkeypatch: pytest.MonkeyPatch):
-    folder, content = with_large_files(tmp_path)
-    async with pair(tmp_path) as two:
-        await two.run(folder)
-        await run_edited(two, folder, content + b"1")
-        loose = await run_edited(two, folder, content + b"2")
-    monkeypatch.setattr(mirror, "TREES_MAX", 1)
-    monkeypatch.setattr(mirror, "PACKS_MAX", 1)
-    await mirror.Mirrors(two.mini.folder / "repos").clean_up(two.asks.context.isolated_git, dict)
-    assert [file.exists() for file in loose] == [False, False]
-    assert sh(two.packs()[0].parents[2], "fsck", "--no-dangling") == ""
 
 
 @pytest.mark.parametrize(("ref", "reason"), [("HEAD", "checkout"), ("", "")])

@@ -79,7 +79,7 @@ async def test_a_transfer_ends_at_its_limit_and_before_the_disk_is_full(
 ):
     async def receive(*sizes: int) -> int:
         channel = Script(worker.laptop, *(PackChunk(bytes(size)) for size in sizes), PackEnd())
-        return sum([len(chunk) async for chunk in receive_pack._PackStream(worker.context, channel, worker.top, None)])
+        return sum([len(chunk) async for chunk in receive_pack._PackStream(worker.context, channel, None)])
 
     monkeypatch.setattr(receive_pack, "PACK_BYTES_MAX", 10)
     assert await receive(5, 5) == 10
@@ -115,16 +115,10 @@ async def test_each_variable_comes_once_and_with_one_value(
     assert worker.context.env_values.size_bytes == 0
 
 
-@pytest.mark.parametrize(
-    ("chunk", "why"),
-    [(PackChunk(b"edit", is_edit=True), "too many edits"), (PackChunk(b"rest", resumes=True), "not stored here")],
-)
-async def test_a_transfer_has_few_edits_and_resumes_only_what_was_kept(
-    worker: Worker, monkeypatch: pytest.MonkeyPatch, chunk: PackChunk, why: str
-):
-    monkeypatch.setattr(receive_pack, "EDITS_MAX", 0)
-    with pytest.raises(PeerFault, match=why):
-        await anext(receive_pack._PackStream(worker.context, Script(worker.laptop, chunk), worker.top, None))
+async def test_a_transfer_resumes_only_what_was_kept(worker: Worker):
+    chunk = PackChunk(b"rest", resumes=True)
+    with pytest.raises(PeerFault, match="not stored here"):
+        await anext(receive_pack._PackStream(worker.context, Script(worker.laptop, chunk), None))
 
 
 async def test_a_machine_that_has_left_the_mesh_is_not_asked_for_its_tree(worker: Worker):
