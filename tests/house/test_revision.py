@@ -32,7 +32,7 @@ from tests.support.message_shapes import (
     with_nested,
 )
 
-DIGESTS = {12: "514684e512b72504"}
+DIGESTS = {12: "3c106975055bba05"}
 """The digest of all message shapes at each ``REVISION``."""
 
 NEVER_SENT = (

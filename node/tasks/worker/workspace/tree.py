@@ -28,10 +28,12 @@ from node.base.git.index import mode_of, read_index
 from node.base.git.parallel import run_both
 from node.base.git.snapshot import LISTED_BYTES_MAX
 from node.base.git.unpack import FILE_MODE, FOLDER_MODE, check_out
+from node.base.pieces import LARGE_FILE_BYTES
 from node.base.system.files import opened_folder
 from node.base.system.processes import LINUX
 from node.tasks.environment.tree_files import list_names
 from node.tasks.state.left_output import folders_of, parents
+from node.tasks.worker.file_times import set_source_times
 from node.tasks.worker.listed_paths import delete_empty_folders, delete_paths, find_states, move_files
 from node.tasks.worker.workspace import files
 from node.tasks.worker.workspace.output import find_matches, find_output
@@ -321,6 +323,7 @@ class KeptTree:
         write = self.check_out if has_deletions else partial(self._check_out_changes, paths)
         if self._disk_time_ns() >= next_ns:
             await write()
+            await run_sync(self._backdate, paths, next_ns)
             return
         before = await run_sync(find_states, self.path, paths)
         await write()
@@ -335,6 +338,19 @@ class KeptTree:
             await run_sync(delete_paths, self.path, unnoticed)
             await self._wait_past(next_ns)
             await self._check_out_changes(unnoticed)
+
+    def _backdate(self, paths: Collection[str], earliest_ns: int) -> None:
+        """Move the times of written files one second back, if one is large and none gets earlier than a limit.
+
+        Git would hash a file from the second of its index at each ``git status``.
+        """
+        states = find_states(self.path, paths) if len(paths) <= _FEW_FILES else {}
+        times_ns = {path: state.st_mtime_ns - SECOND_NS for path, state in states.items()}
+        if (
+            any(state.st_size >= LARGE_FILE_BYTES for state in states.values())
+            and min(times_ns.values()) >= earliest_ns
+        ):
+            set_source_times(self.folder, times_ns, len(self.commit) // 2)
 
     def _disk_time_ns(self) -> int:
         """Return the time that a file gets now, which lags the system's clock by up to a tick."""
