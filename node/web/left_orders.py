@@ -30,7 +30,7 @@ _RIGHTS = {MESSAGE: {"say", START, FULL}, TASK: {"work"}, YES: {"answer", ALLOW_
 _WITHDRAWALS: dict[str, tuple[str, dict[str, Any]]] = {
     MESSAGE: ("say.drop", {}),
     TASK: ("cancel", {}),
-    YES: ("answer", {"answer": "deny", "limited": True}),
+    YES: ("inbox.answer", {"answer": "deny", "limited": True}),
 }
 _WAITING = ("queued", "offered", "asking", "accepted")
 KEPT_MS = 30 * 86_400_000

@@ -415,7 +415,7 @@ def test_an_answer_is_bound_to_the_digest_of_what_the_inbox_showed(tmp_path):
     with FakeDaemon(find_home(str(tmp_path), {}), {"inbox": inbox, "inbox.answer": {}}) as daemon:
         ran = call_here(tmp_path, "inbox", "answer", "wait-2", "allow")
         assert ran.code == 0
-        assert daemon.asked[-1] == ("answer", {"id": "wait-22", "answer": "allow", "digest": "other"})
+        assert daemon.asked[-1] == ("inbox.answer", {"id": "wait-22", "answer": "allow", "digest": "other"})
         assert call_here(tmp_path, "deny", "wait-1").code == 0
         assert daemon.asked[-1][1]["answer"] == "deny"
         assert call_here(tmp_path, "allow", "wait").code == 2, "two begin so"
