@@ -122,7 +122,7 @@ def test_an_agent_neither_weighs_people_nor_sends_or_accepts_settings(fleet: Fle
         ("lesson.show", {"lesson": lesson}),
         ("lesson.sync", {}),
         ("lesson.sync.undo", {}),
-        ("answer", {"id": offer, "digest": digest, "answer": "allow"}),
+        ("inbox.answer", {"id": offer, "digest": digest, "answer": "allow"}),
     ):
         assert agent.refused(name, **args)["reason"] == "agent_caller", name
     assert "Bash(*)" not in str(agent.call("inbox", whole_bytes=1 << 20))
