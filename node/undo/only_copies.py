@@ -227,8 +227,12 @@ class _Search:
         found = OnlyCopies()
         trees: dict[str, list[str]] = {}
         own = tree_around(resolved(self.loss.work_tree)) if self.loss.work_tree else None
+        around: dict[str, WorkTree] = {}
         for path in sorted(self.paths):
-            tree = tree_around(path if is_real_folder(path) else os.path.dirname(path))
+            folder = path if is_real_folder(path) else os.path.dirname(path)
+            if folder not in around:
+                around[folder] = tree_around(folder)
+            tree = around[folder]
             if not is_work_tree(tree.top):
                 found.add(self.plain(path, in_repository=False) if UNTRACKED in self.loss.kinds else OnlyCopies())
             elif is_within(path, f"{tree.top}/.git"):

@@ -7,6 +7,7 @@ each file is recorded before a change is planned; a file whose state differs lat
 
 from __future__ import annotations
 
+import fcntl
 import glob
 import os
 import secrets
@@ -291,10 +292,12 @@ def open_for_writing(top: Path, paths: Iterable[bytes], folder: Path) -> Iterato
         directories = {path.rpartition(b"/")[0] for path in paths}
         places = [os.path.join(bytes(top), directory, tree.temporary) for directory in directories]
         replace_file(folder / _WRITING, b"\0".join(places), durable=True)
-        try:
-            yield tree
-        finally:
-            (folder / _WRITING).unlink(missing_ok=True)
+        with (folder / _WRITING).open("rb") as record:
+            _lock(record)
+            try:
+                yield tree
+            finally:
+                (folder / _WRITING).unlink(missing_ok=True)
 
 
 def remove_half_written(tasks_dir: Path) -> None:
@@ -303,9 +306,17 @@ def remove_half_written(tasks_dir: Path) -> None:
         _remove_recorded(record)
 
 
+def _lock(record: BinaryIO) -> None:
+    """Wait for a record's other user: the clean-up after a start can still be at work when ``apply`` is repeated."""
+    fcntl.flock(record, fcntl.LOCK_EX)
+
+
 def _remove_recorded(record: Path) -> None:
-    with suppress(OSError):
-        for path in record.read_bytes().split(b"\0"):
+    with suppress(OSError), record.open("rb") as opened:
+        _lock(opened)
+        if not os.fstat(opened.fileno()).st_nlink:  # The name may be another write's record by now.
+            return
+        for path in opened.read().split(b"\0"):
             if os.path.basename(path).startswith(_TEMPORARY):
                 for file in glob.glob(glob.escape(path) + b"*"):
                     with suppress(OSError):

@@ -9,7 +9,7 @@ from contextlib import suppress
 from pathlib import Path
 
 from node.base.git.unpack import FOLDER_MODE
-from node.base.system.files import inner_place, opened_folder
+from node.base.system.files import by_folder, inner_place, opened_folder
 from node.base.system.open_at import open_file
 from node.base.system.remove import remove_name
 from node.tasks.state.left_output import folders_of
@@ -62,19 +62,26 @@ def move_files(source: Path, target: Path, paths: Iterable[str]) -> None:
     """Move files to the same place below another folder; one that is there already stays."""
     target.mkdir(mode=0o700, parents=True, exist_ok=True)
     with opened_folder(source) as here, opened_folder(target) as there:
-        for path in map(os.fsencode, paths):
+        for group in by_folder(map(os.fsencode, paths)):
             with (
-                inner_place(here, path) as (at, name),
-                inner_place(there, path, make=True, mode=FOLDER_MODE) as (to, _),
+                inner_place(here, group[0]) as (at, _),
+                inner_place(there, group[0], make=True, mode=FOLDER_MODE) as (to, _),
             ):
                 if not os.fstat(at).st_mode & stat.S_IWUSR:
                     os.fchmod(at, stat.S_IRWXU)
-                if stat.S_ISDIR(os.lstat(name, dir_fd=at).st_mode):
-                    os.chmod(name, stat.S_IRWXU, dir_fd=at)
-                try:
-                    os.lstat(name, dir_fd=to)
-                except FileNotFoundError:
-                    os.rename(name, name, src_dir_fd=at, dst_dir_fd=to)
+                for path in group:
+                    _move(at, to, path.rpartition(b"/")[2])
+
+
+def _move(at: int, to: int, name: bytes) -> None:
+    if name in (b".", b".."):
+        raise OSError(f"{name!r} is not a plain name")
+    if stat.S_ISDIR(os.lstat(name, dir_fd=at).st_mode):
+        os.chmod(name, stat.S_IRWXU, dir_fd=at)
+    try:
+        os.lstat(name, dir_fd=to)
+    except FileNotFoundError:
+        os.rename(name, name, src_dir_fd=at, dst_dir_fd=to)
 
 
 def files_with(top: Path, sizes: Mapping[str, int], forms: list[bytes]) -> list[str]:
