@@ -63,7 +63,7 @@ def _sync_file_system(top: int, paths: Collection[bytes]) -> bool:
         kernel = tuple(map(int, os.uname().release.split(".")[:2]))
         if kernel < _KERNEL_MIN or libc.fstatfs(top, about) != 0:
             return False
-        if int.from_bytes(about[:4], "little") not in _WITH_SYNCFS:
+        if int.from_bytes(about.raw[:4], "little") not in _WITH_SYNCFS:
             return False
         folders = {path.rpartition(b"/")[0] for path in paths}
         devices = {os.stat(folder or b".", dir_fd=top).st_dev for folder in folders}

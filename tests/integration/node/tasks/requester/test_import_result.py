@@ -25,6 +25,7 @@ from node.tasks.requester.receive_files import receive_files
 from node.tasks.requester.request import RunRequest
 from node.tasks.result_handlers import apply_artifacts
 from node.tasks.service import Tasks
+from node.tasks.state.artifact_folder import ARCHIVE, unpack_artifacts
 from node.tasks.state.result import result_json
 from node.tasks.state.task import WORKED, Task
 from tests.integration.node.base.git.test_unpack import BLOB, COMMIT, TREE, commit_of, line, object_id, pack_of
@@ -288,6 +289,11 @@ async def test_another_persons_machine_gets_its_artifacts_and_no_other_files(
         with pytest.raises(Refused, match="same owner"):
             await receive_files(p.asks.context, over, ["."], tmp_path)
         assert list((await receive_files(p.asks.context, over, ["."], tmp_path, of_result=True)).files) == [b"asked"]
+        # Earlier releases stored no archive.
+        [archive] = p.works.context.folder.glob(f"*/{ARCHIVE}")
+        unpack_artifacts(archive.parent)
+        received = await receive_files(p.asks.context, over, ["."], tmp_path, of_result=True)
+        assert received.files[b"asked"].read() == b"1\n"
 
 
 async def test_a_stored_result_with_a_tree_of_artifacts_is_imported(tmp_path: Path):
