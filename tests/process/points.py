@@ -225,15 +225,16 @@ def _watch_workspaces(line: Line) -> None:
 
 def _watch_work_trees(line: Line) -> None:
     """Tell of each file that ``apply`` has written, while it still has its temporary name."""
-    from node.tasks.apply.work_tree import WorkTree
+    from node.tasks.apply import work_tree
 
-    write = WorkTree._write
+    write = work_tree._write
 
-    def act(*words: Any) -> None:
-        write(*words)
+    def act(*words: Any) -> int:
+        size_bytes = write(*words)
         line.reach("after write into the work tree")
+        return size_bytes
 
-    WorkTree._write = act  # type: ignore[method-assign,assignment]
+    work_tree._write = act  # type: ignore[assignment]
 
 
 def _allow_haste() -> None:

@@ -17,7 +17,7 @@ from typing import Any
 import pytest
 
 from node.cli.console import Console
-from node.tasks.apply.work_tree import WorkTree
+from node.tasks.apply import work_tree
 from node.tasks.requester.files import folder_search
 from node.tasks.requester.files.whole_folder import FOLDER_BYTES_MAX
 from tests.features.fleet import open_network
@@ -286,15 +286,15 @@ def test_a_full_disk_in_the_middle_of_a_runs_apply_names_the_command_that_contin
     person: Person, monkeypatch: pytest.MonkeyPatch
 ):
     top = person.project("full", {"a": "", "b": ""}, "")
-    put = WorkTree.put
+    put = work_tree._give_name
 
-    def put_until_full(tree: WorkTree, path: bytes, *rest: Any, **options: Any) -> Any:
+    def put_until_full(at: int, temporary: bytes, path: bytes, seen: Any) -> Any:
         if path == b"b":
             raise OSError(errno.ENOSPC, "No space left on device")
-        return put(tree, path, *rest, **options)
+        return put(at, temporary, path, seen)
 
     with monkeypatch.context() as patch:
-        patch.setattr(WorkTree, "put", put_until_full)
+        patch.setattr(work_tree, "_give_name", put_until_full)
         said = person.sh(top, "echo x >>a; echo x >>b", "--apply", code=125).err
     assert "a part of the files may be written already" in said
     person.laptop.run(*said.rpartition("continue: hivemesh ")[2].split(), cwd=top)

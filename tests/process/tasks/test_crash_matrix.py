@@ -18,6 +18,7 @@ SAMPLE = (
     (Point("worker", "after spawn of the supervisor", 1), "supervisor"),
     (Point("worker", "before message WantPack", 1), "link"),
     (Point("requester", "before fsync of result", 1), "requester"),
+    (Point("requester", "after write into the work tree", 1), "requester"),
 )
 
 

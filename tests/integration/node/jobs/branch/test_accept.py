@@ -13,7 +13,7 @@ from mesh.base.errors import OurFault, Refused, Usage
 from node.jobs.branch import accept as module
 from node.jobs.branch.accept import accept, apply, relocated
 from node.jobs.branch.branch import discarded_copy
-from node.tasks.apply.work_tree import WorkTree
+from node.tasks.apply import work_tree
 from tests.support.fakes.job_lines import JobLine
 from tests.support.fakes.set_aside import undo
 from tests.support.fakes.trees import git, make_repository, write
@@ -126,17 +126,17 @@ async def test_an_accept_that_was_interrupted_goes_on(top, tmp_path, monkeypatch
     job = await JobLine.start(top, tmp_path)
     await job.step({"a": None, "z": TEXT + "job\n", "b": "job\n"})
     write(top, {"a": MINE})
-    put = WorkTree.put
+    put = work_tree._give_name
 
     def fail(*args):
-        if point == "second file" and args[1] != b"z":
+        if point == "second file" and args[2] != b"z":
             return put(*args)
         raise OSError(5, "killed")
 
     with monkeypatch.context() as patch:
         patch.setattr(
             *{
-                "second file": (WorkTree, "put"),
+                "second file": (work_tree, "_give_name"),
                 "index": (module, "update_index"),
                 "branch": (module._Session, "_move"),
             }[point],

@@ -13,6 +13,7 @@ import pytest
 
 from mesh.base.clock import read_clock
 from mesh.base.errors import OurFault, Refused, Usage
+from node.tasks.apply import work_tree
 from node.tasks.apply.apply import ApplyJob
 from node.tasks.apply.plan import check_plan
 from node.tasks.apply.work_tree import FileStamp, WorkTree
@@ -206,18 +207,18 @@ async def test_an_interrupted_apply_is_continued_or_undone(tmp_path: Path, monke
         over = await p.run("sed -i 's/line 3$/LINE 3/' a.txt b.txt; echo 1 > n; rm .gitignore")
         calls = 0
 
-        def die(self: Any, *words: Any) -> None:
+        def die(*words: Any) -> Any:
             nonlocal calls
             calls += 1
             if calls == at:
                 raise OSError(28, "no room here", "x")
-            put(self, *words)
+            return put(*words)
 
-        put = WorkTree.put
+        put = work_tree._give_name
         for undo in (False, True):
             calls = 0
             with monkeypatch.context() as patch:
-                patch.setattr(WorkTree, "put", die)
+                patch.setattr(work_tree, "_give_name", die)
                 with pytest.raises(OurFault, match="x: no room here"):
                     await apply(p, over, undo=undo)
             write(p.shop, {"a.txt": (p.shop / "a.txt").read_text().replace("line 20", "mine 20")})
