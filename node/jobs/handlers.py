@@ -41,8 +41,8 @@ from node.jobs.state.job import Settings
 from node.jobs.state.lead import Predecessor
 from node.tasks.feature import TASKS
 from node.tasks.requester.agent_limits import caller_id
+from node.tasks.requester.files.recipients import require_recipient
 from node.tasks.requester.placement import read_requirements
-from node.tasks.requester.recipients import require_recipient
 from node.tasks.state.set_aside import copy_json
 
 PLAN_BYTES_MAX = 4 << 20

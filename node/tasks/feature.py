@@ -29,9 +29,9 @@ from node.tasks.agent.task_gate import collect_hook_modules
 from node.tasks.handlers import TaskHandlers
 from node.tasks.progress import ProgressReporter
 from node.tasks.requester.attached_runs import AttachedRuns
+from node.tasks.requester.files.recipients import excluded_machines
 from node.tasks.requester.given_up import GivenUpTasks
 from node.tasks.requester.notifier import Notifier
-from node.tasks.requester.recipients import excluded_machines
 from node.tasks.result_handlers import EditGate
 from node.tasks.service import Tasks, open_tasks
 from node.tasks.space.declined import drop_everywhere

@@ -35,10 +35,10 @@ from node.tasks.arguments import (
 from node.tasks.progress import ProgressReporter
 from node.tasks.requester.attached_runs import waiting_agent
 from node.tasks.requester.files.change_answer import show_or_change
+from node.tasks.requester.files.recipients import require_recipient
 from node.tasks.requester.files.sent_list import list_sent
 from node.tasks.requester.live_runs import LiveRuns
 from node.tasks.requester.placement import Choice
-from node.tasks.requester.recipients import require_recipient
 from node.tasks.requester.resume import FollowUp
 from node.tasks.result_handlers import EditGate, apply_artifacts, apply_change, folder_of_call, show_change
 from node.tasks.service import Tasks, may_read_task

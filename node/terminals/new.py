@@ -30,7 +30,7 @@ from node.base.operations.questions import answers_of
 from node.tasks.arguments import ARGV_BYTES_MAX, ARGV_MAX, tty_of
 from node.tasks.progress import UNTRACKED_SHOWN_MAX
 from node.tasks.requester.files.folder_notes import not_sent_notes
-from node.tasks.requester.recipients import require_recipient
+from node.tasks.requester.files.recipients import require_recipient
 from node.tasks.requester.request import RunRequest, SubmittedTask
 from node.tasks.service import Tasks
 from node.tasks.state.task import Task

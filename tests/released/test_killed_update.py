@@ -27,7 +27,7 @@ from pathlib import Path
 from mesh.base.db import Database
 from node.base.git.command import Git
 from node.base.git.repository import find_repository
-from node.tasks.requester.files import clone_answer as old
+from node.tasks.requester import clone_answer as old
 from node.tasks.state.store import SCHEMA, TaskStore
 
 async def main():

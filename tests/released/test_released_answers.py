@@ -10,7 +10,8 @@ from types import SimpleNamespace
 from typing import Any
 
 from node.tasks.requester.files.clone_answer import asked_id, load_answer
-from node.tasks.requester.files.file_rule import Kind, Use, should_send
+from node.tasks.requester.files.file_rule import Kind, should_send
+from node.tasks.requester.request import Use
 from node.tasks.state.store import TaskStore
 from tests.released.installation import V0_9_0
 from tests.released.wheels import built
@@ -23,7 +24,7 @@ RELEASE = """
 import json, random, sys, trio
 from types import SimpleNamespace
 from mesh.base.codec import encode
-from node.tasks.requester.files import clone_answer as old
+from node.tasks.requester import clone_answer as old
 
 nodes, secrets = json.load(sys.stdin)
 nodes = [bytes.fromhex(node) for node in nodes]

@@ -35,7 +35,7 @@ from node.coordination.roles.caller import folder_of
 from node.coordination.roles.proven_caller import Party
 from node.tasks.feature import TASKS
 from node.tasks.requester.caller_rights import check_caller, is_offline
-from node.tasks.requester.recipients import require_recipient
+from node.tasks.requester.files.recipients import require_recipient
 from node.tasks.requester.request import RunRequest
 from node.tasks.state.agent_spec import AgentRequest, checked_agent_request
 from node.tasks.state.ref_store import open_store

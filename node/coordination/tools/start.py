@@ -31,7 +31,7 @@ from node.coordination.tools.submissions import Order, Submission
 from node.tasks.feature import TASKS
 from node.tasks.requester.agent_limits import BUDGET_CENTS, running_task
 from node.tasks.requester.attached_runs import approval_text
-from node.tasks.requester.placement import ANSWER_S, request_capacity
+from node.tasks.requester.capacity import ANSWER_S, request_capacity
 from node.tasks.state.agent_spec import check_prompt
 from node.tasks.state.context import TaskContext
 from node.tasks.state.task import Task

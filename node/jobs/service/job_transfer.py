@@ -52,8 +52,8 @@ from node.jobs.state.job import Job
 from node.jobs.state.update import Update
 from node.tasks import policy as policy
 from node.tasks.apply.objects import open_scratch
+from node.tasks.requester.files.recipients import require_recipient
 from node.tasks.requester.received_objects import check_origin, copy_missing
-from node.tasks.requester.recipients import require_recipient
 from node.tasks.requester.send_pack import write_pack
 from node.tasks.state.context import TaskContext
 from node.tasks.state.result import REFS

@@ -24,14 +24,8 @@ from node.base.peers.on_demand import DIALLED_MAX, whom_to_ask
 from node.base.supervisor import Supervisor, contained
 from node.jobs.state.actions import Placement
 from node.jobs.work.choose_machine import NoSlot, Offer, Option, Slot, find_slot
-from node.tasks.requester.placement import (
-    ASKED_MAX,
-    DIALLED_AT_ONCE,
-    Requirement,
-    answer_s,
-    needs_link,
-    request_capacity,
-)
+from node.tasks.requester.capacity import answer_s, needs_link, request_capacity
+from node.tasks.requester.placement import ASKED_MAX, DIALLED_AT_ONCE, Requirement
 from node.tasks.service import Tasks
 
 FRESH_S = 2.0

@@ -25,8 +25,8 @@ from node.jobs.work.placer import Demand, Placer
 from node.jobs.work.ports import JobSite, OnStarted
 from node.jobs.work.submit import StepSubmitter, key_of, put_mark, spec_for_slot
 from node.tasks.agent.config import CONFIG
+from node.tasks.requester.files.recipients import excluded_machines
 from node.tasks.requester.placement import read_requirements
-from node.tasks.requester.recipients import excluded_machines
 from node.tasks.service import Tasks
 from node.tasks.state import clusters
 from node.tasks.state.events import TaskLost

@@ -42,8 +42,8 @@ from node.jobs.work.choose_machine import Slot
 from node.jobs.work.content import Content
 from node.jobs.work.ports import JobSite
 from node.tasks.environment.installers import INSTALLERS
-from node.tasks.requester.agent_config import ConfigSource, collect_config, with_agent_config
 from node.tasks.requester.auto_setup import local_python, plan_setup
+from node.tasks.requester.files.agent_config import ConfigSource, collect_config, with_agent_config
 from node.tasks.requester.files.clone_answer import load_answer
 from node.tasks.requester.files.tree_layout import with_private_paths
 from node.tasks.requester.submit import make_folder

@@ -26,7 +26,7 @@ from node.jobs.work.ports import JobSite, LoadRoleMail, Machine, OnStarted, Work
 from node.jobs.work.role_run import RoleRun
 from node.jobs.work.run import CANCELLED, ActionRun, Shared
 from node.jobs.work.submit import StepSubmitter, key_of, put_mark
-from node.tasks.requester.recipients import excluded_machines
+from node.tasks.requester.files.recipients import excluded_machines
 from node.tasks.service import Tasks
 from node.tasks.state.task import FINAL, REQUESTED, Task
 

@@ -58,8 +58,8 @@ from node.tasks.agent.logins import login_folder, login_folders, logins_of, with
 from node.tasks.agent.setup import login_here
 from node.tasks.apply.objects import open_scratch
 from node.tasks.feature import TASKS
-from node.tasks.requester.agent_config import with_agent_config
-from node.tasks.requester.recipients import excluded_machines
+from node.tasks.requester.files.agent_config import with_agent_config
+from node.tasks.requester.files.recipients import excluded_machines
 from node.tasks.state.task import REQUESTED, Task
 from node.terminals.fetch_changes import fetch_changes
 from node.terminals.host.transcripts import folder_of_transcript

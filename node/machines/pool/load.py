@@ -12,7 +12,7 @@ from node.base.operations.checks import Check
 from node.base.operations.server import HandlerOf
 from node.base.peers.asking import ask_all
 from node.tasks.feature import TASKS
-from node.tasks.requester.placement import request_capacity
+from node.tasks.requester.capacity import request_capacity
 
 ANSWER_S = 0.5
 """Time for a worker's answer, and so the longest delay of a list."""

@@ -8,11 +8,11 @@ from mesh.base.errors import Refused
 from mesh.base.names import NodeId
 from node.base.git.snapshot import Snapshot
 from node.base.git.untracked import FindReceived, check_new_untracked
+from node.tasks.requester.files.choose_files import Draft
 from node.tasks.requester.files.clone_answer import load_answer
 from node.tasks.requester.files.file_rule import Kind, is_approved, may_receive_ignored, should_send
+from node.tasks.requester.files.recipients import excluded_machines
 from node.tasks.requester.files.sent_files import SentFiles
-from node.tasks.requester.recipients import excluded_machines
-from node.tasks.requester.request import Draft
 from node.tasks.state.context import TaskContext
 from node.tasks.state.task import COVERED_MAX, AnyMachine, Task
 

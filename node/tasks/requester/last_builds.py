@@ -28,9 +28,9 @@ from node.base.messages.ignored import BUILDS_MAX
 from node.base.messages.workspace import WorkspaceSpec
 from node.tasks.environment.languages import only_reads
 from node.tasks.requester.agent_limits import workspace_caller
+from node.tasks.requester.files.choose_files import Draft
 from node.tasks.requester.files.extra_files import git_for
 from node.tasks.requester.files.whole_folder import FOREIGN
-from node.tasks.requester.request import Draft
 from node.tasks.requester.told_notes import Told
 from node.tasks.state.builds import build_of, is_marked, last_writes
 from node.tasks.state.clone_tables import get_last_builds, put_last_builds

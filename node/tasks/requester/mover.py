@@ -24,9 +24,10 @@ from node.base.supervisor import contained
 from node.base.system.free_space import DISK_FREE_BYTES_MIN
 from node.base.system.remove import removed_on_failure
 from node.base.wakeup import Wakeup
-from node.tasks.requester.agent_config import with_earlier_config
-from node.tasks.requester.placement import ANSWER_S, Candidate, Placement, has_free_slot, question_of
-from node.tasks.requester.recipients import may_receive, origin_of
+from node.tasks.requester.capacity import ANSWER_S
+from node.tasks.requester.files.agent_config import with_earlier_config
+from node.tasks.requester.files.recipients import may_receive, origin_of
+from node.tasks.requester.placement import Candidate, Placement, has_free_slot, question_of
 from node.tasks.requester.retry import new_attempt
 from node.tasks.requester.tracker import TaskTracker
 from node.tasks.state.context import TaskContext

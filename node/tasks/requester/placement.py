@@ -27,7 +27,6 @@ from node.base.messages.tasks import (
     KIND_INPUT,
     KIND_RUN,
     ONLY_LOOK,
-    TASK_MESSAGES,
     AskCapacity,
     Capacity,
     TaskSpec,
@@ -36,15 +35,13 @@ from node.base.messages.tasks import (
 )
 from node.base.messages.workspace import WorkspaceSpec
 from node.base.operations.caller import CallingAgent
-from node.base.peers.asking import open_channel
-from node.base.peers.channels import receive_message
 from node.base.peers.on_demand import DIALLED_MAX, LINK_S, LOOK_S
-from node.base.peers.purposes import PURPOSE_CAPACITY
 from node.base.peers.rights import receives_command
 from node.base.peers.versions import awaits_update, why_away
 from node.tasks.requester.agent_limits import workspace_caller
+from node.tasks.requester.capacity import answer_s, needs_link, request_capacity
+from node.tasks.requester.files.recipients import excluded_machines, may_receive, origin_of
 from node.tasks.requester.last_builds import read_last_builds
-from node.tasks.requester.recipients import excluded_machines, may_receive, origin_of
 from node.tasks.requester.validate import checked_seconds
 from node.tasks.requester.workspace import workspace_name
 from node.tasks.state.cards import NO_FREE_CARD
@@ -55,8 +52,6 @@ ASKED_MAX = 64
 """Number of machines that are asked for their capacity; further ones are not considered."""
 DIALLED_AT_ONCE = 4
 """Machines without a link that are asked together, when none of those asked before can start the task."""
-ANSWER_S = 3.0
-"""Time a machine has to report its capacity; a slower one is not considered."""
 REQUIREMENTS_MAX = 8
 """Number of requirements that `--where` accepts."""
 LACKS_S = 600.0
@@ -182,16 +177,6 @@ def choose(candidates: Sequence[Candidate], requirements: Sequence[Requirement])
     others += [f"{one.name} ({unfit[one.node]})" for one in candidates if unfit[one.node]]
     judged = tuple(replace(one, why_not=unfit[one.node]) for one in candidates)
     return Choice(picked.node, f"{picked.name}: {_state(picked)}", tuple(_listed(others)), judged)
-
-
-def needs_link(member: Member) -> bool:
-    """Return whether a machine is a live worker that must be connected to before it can be asked."""
-    return member.state == "live" and not member.linked and "worker" in member.roles
-
-
-def answer_s(member: Member) -> float:
-    """Return the time that a machine has to report its capacity."""
-    return ANSWER_S + LINK_S * needs_link(member)
 
 
 def _starts_at_once(candidate: Candidate, requirements: Sequence[Requirement]) -> bool:
@@ -570,12 +555,3 @@ class Placement:
                 return "unreachable"
             return f"unreachable, last seen {duration((self._context.now_ms() - seen_ms) / 1000, 1)} ago"
         return ""
-
-
-async def request_capacity(context: TaskContext, node: NodeId, request: AskCapacity) -> Capacity:
-    """Ask another machine for its capacity; raises Unreachable or PeerFault."""
-    async with open_channel(context.channels, node, PURPOSE_CAPACITY, TASK_MESSAGES.encode(request)) as channel:
-        capacity = await receive_message(channel)
-    if not isinstance(capacity, Capacity):
-        raise PeerFault("does not report its capacity")
-    return capacity

@@ -5,14 +5,13 @@ from __future__ import annotations
 import os
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
+from enum import Enum, auto
 from pathlib import Path
 
 from mesh.base.names import NodeId
 from node.base.git.history import History
-from node.base.git.snapshot import Snapshot
 from node.base.git.untracked import UntrackedFile
 from node.base.messages.access import DEFAULT_ACCESS, Access
-from node.base.messages.agent_config import ConfigFile
 from node.base.messages.agents import AgentSpec
 from node.base.messages.place import IN_TOP
 from node.base.messages.private_paths import USUAL_UMASK
@@ -20,10 +19,20 @@ from node.base.messages.tasks import FOLDER_BYTES_MAX, TtySpec
 from node.base.messages.terminals import TerminalSpec
 from node.base.operations.caller import CallingAgent
 from node.base.operations.questions import NO_ANSWERS, Answers
-from node.tasks.requester.files.file_rule import Use
-from node.tasks.requester.files.whole_folder import WholeFolder
 from node.tasks.state.differences import Files
-from node.tasks.state.task import Key, Task
+from node.tasks.state.task import Task
+
+
+class Use(Enum):
+    """The kinds of tasks."""
+
+    COMMAND = auto()
+    """A command of the person, from a shell, a script or a screen."""
+    AGENTS_COMMAND = auto()
+    DELEGATE = auto()
+    """An agent that the person starts or continues."""
+    OTHER = auto()
+    """A task that gets no ignored file by the answer, such as a job, or one whose caller may not read them."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -137,48 +146,6 @@ class SubmittedTask:
     left_out: tuple[str, ...] = ()
     unsent: Files | None = None
     not_in_folder: Mapping[str, str] | None = None
-
-
-@dataclass(slots=True)
-class Builds:
-    """The ignored builds of a work tree, for a task that does not get its folder as it is.
-
-    Attributes:
-        lacking: The folders that it does not get, each with the reason if there is a special one.
-        roots, files: The others, and their files.
-        has_native: Some of these are machine code.
-    """
-
-    lacking: dict[str, str] = field(default_factory=dict)
-    roots: list[str] = field(default_factory=list)
-    files: dict[str, os.stat_result] = field(default_factory=dict)
-    has_native: bool = False
-
-
-@dataclass(slots=True)
-class Draft:
-    """A request on its way to a task, with the clone's stored options.
-
-    Attributes:
-        task: The task, once it is prepared. It has a folder, and is not recorded.
-        whole: The ignored files that it gets, if it gets its folder as it is.
-        private: The names of the private files that it gets in folders of ``--with``.
-        withheld: The files of such folders that stay here, each with the reason.
-    """
-
-    request: RunRequest
-    key: Key
-    command: tuple[bytes, ...]
-    timeout_s: int
-    attached: list[ConfigFile]
-    notes: tuple[str, ...]
-    unsent: Files | None = None
-    snapshot: Snapshot | None = None
-    task: Task | None = None
-    whole: WholeFolder | None = None
-    builds: Builds = field(default_factory=Builds)
-    private: tuple[str, ...] = ()
-    withheld: Mapping[str, str] = field(default_factory=dict)
 
 
 def has_files_for_agents(task: Task, caller: CallingAgent) -> bool:

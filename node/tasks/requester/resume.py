@@ -32,14 +32,14 @@ from node.base.operations.caller import CallingAgent
 from node.base.operations.questions import NO_ANSWERS, Answers
 from node.base.system.open_at import inode_of
 from node.base.system.remove import remove_folder, removed_on_failure
-from node.tasks.requester.agent_config import with_earlier_config
 from node.tasks.requester.agent_limits import limited_task
 from node.tasks.requester.auto_setup import FurtherFiles, plan_setup
+from node.tasks.requester.files.agent_config import with_earlier_config
 from node.tasks.requester.files.clone_options import usable_paths
 from node.tasks.requester.files.declined_files import check_files
 from node.tasks.requester.files.extra_files import list_again
+from node.tasks.requester.files.recipients import origin_of, require_recipient
 from node.tasks.requester.files.tree_consent import confirm_other_owners
-from node.tasks.requester.recipients import origin_of, require_recipient
 from node.tasks.requester.request import RunRequest
 from node.tasks.requester.retry import check_variables_given
 from node.tasks.requester.send_pack import sent_tree

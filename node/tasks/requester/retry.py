@@ -15,11 +15,11 @@ from node.base.messages.tasks import ATTEMPT_MAX, INPUT_KINDS, STATES, Hop, Task
 from node.base.operations.caller import CallingAgent
 from node.base.system.open_at import inode_of
 from node.base.system.remove import remove_folder, removed_on_failure
-from node.tasks.requester.agent_config import with_earlier_config
 from node.tasks.requester.agent_limits import limited_task
+from node.tasks.requester.files.agent_config import with_earlier_config
 from node.tasks.requester.files.declined_files import check_files
+from node.tasks.requester.files.recipients import origin_of, require_recipient
 from node.tasks.requester.placement import Placement
-from node.tasks.requester.recipients import origin_of, require_recipient
 from node.tasks.requester.send_pack import sent_tree
 from node.tasks.requester.submit import TaskSubmitter, make_folder
 from node.tasks.requester.tracker import TaskTracker

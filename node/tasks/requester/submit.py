@@ -46,26 +46,26 @@ from node.base.system.free_space import DISK_FREE_BYTES_MIN
 from node.base.system.open_at import inode_of
 from node.base.system.remove import remove_folder, removed_on_failure
 from node.tasks.environment.needs import fit_to_command
-from node.tasks.requester.agent_config import with_agent_config
 from node.tasks.requester.agent_limits import limited_task, limits_note
 from node.tasks.requester.any_machine import with_any_machine
 from node.tasks.requester.auto_setup import auto_setup_for, with_own_package
 from node.tasks.requester.files.agent_builds import choose_builds, with_missing_builds
+from node.tasks.requester.files.agent_config import with_agent_config
 from node.tasks.requester.files.agent_files import with_unreadable
-from node.tasks.requester.files.choose_files import choose_ignored, extra_files_for, take_attached, with_not_sent
+from node.tasks.requester.files.choose_files import Draft, choose_ignored, extra_files_for, take_attached, with_not_sent
 from node.tasks.requester.files.clone_answer import CloneAnswer, load_answer
 from node.tasks.requester.files.clone_options import agreed_paths, base_scope, with_answer
 from node.tasks.requester.files.clone_question import CloneQuestions
 from node.tasks.requester.files.extra_files import beyond_tree, checked_names, git_for, open_plain_folder
 from node.tasks.requester.files.file_consent import consent_for
 from node.tasks.requester.files.folder_notes import record_new_sent_paths
+from node.tasks.requester.files.recipients import check_recipient
 from node.tasks.requester.files.sent_files import SentFiles, last_sent_history
 from node.tasks.requester.files.tree_consent import agreed_snapshot, check_setup
 from node.tasks.requester.files.tree_layout import with_private_paths, with_tree_layout
 from node.tasks.requester.last_builds import with_cutoffs
 from node.tasks.requester.place import own_place, start_rule, zoned_place
-from node.tasks.requester.recipients import check_recipient
-from node.tasks.requester.request import Draft, RunRequest, SubmittedTask, folder_in
+from node.tasks.requester.request import RunRequest, SubmittedTask, folder_in
 from node.tasks.requester.send_pack import keep_snapshot
 from node.tasks.requester.tracker import TaskTracker
 from node.tasks.requester.validate import (

@@ -54,9 +54,9 @@ from node.tasks.agent.config import CONFIG
 from node.tasks.executor.output_log import LogWriter
 from node.tasks.requester.caller_pace import CallerPace, has_caller
 from node.tasks.requester.files.declined_files import check_files
+from node.tasks.requester.files.recipients import NOT_TRUSTED, check_waiting_task
 from node.tasks.requester.import_result import import_with_artifacts
 from node.tasks.requester.receive_output import OutputReceiver, ResultDownload
-from node.tasks.requester.recipients import NOT_TRUSTED, check_waiting_task
 from node.tasks.requester.send_env import send_env
 from node.tasks.requester.send_pack import PackSender
 from node.tasks.requester.shared_channel import SharedChannels

@@ -28,8 +28,9 @@ from node.base.system.open_at import inode_of
 from node.base.system.remove import remove_folder, removed_on_failure
 from node.base.wakeup import Wakeup
 from node.tasks.handlers import TaskHandlers
+from node.tasks.requester.files.choose_files import Draft
 from node.tasks.requester.place import way_to_make_folder
-from node.tasks.requester.request import Draft, RunRequest, SubmittedTask
+from node.tasks.requester.request import RunRequest, SubmittedTask
 from node.tasks.requester.submit import TaskSubmitter, copy_snapshot, make_folder
 from node.tasks.several.parts import SILENT_S_MAX, PartEvent, send_events
 from node.tasks.several.plan import MACHINES_MAX, Plan

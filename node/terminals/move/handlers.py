@@ -18,7 +18,7 @@ from node.base.operations.best_row import best_row
 from node.base.operations.call import Call
 from node.base.operations.questions import answers_of
 from node.sessions.feature import FLEET
-from node.tasks.requester.recipients import require_recipient
+from node.tasks.requester.files.recipients import require_recipient
 from node.tasks.state.terminal_spec import check_name
 from node.terminals.feature import TERMINALS
 from node.terminals.move.context import sandboxed

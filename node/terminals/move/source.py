@@ -33,9 +33,9 @@ from node.tasks.agent.denied_hosts import denied_hosts
 from node.tasks.requester.files.denied_paths import Denial, find_denied
 from node.tasks.requester.files.file_consent import FileConsent, member_or_me
 from node.tasks.requester.files.private_files import is_log
+from node.tasks.requester.files.recipients import check_recipient
 from node.tasks.requester.files.tree_consent import agreed_snapshot
 from node.tasks.requester.received_objects import copy_missing
-from node.tasks.requester.recipients import check_recipient
 from node.tasks.requester.send_pack import write_pack
 from node.terminals.checkouts.copied_from import source_identity
 from node.terminals.host.drafts_and_background import find_unfinished

@@ -9,7 +9,7 @@ import os
 from collections import defaultdict
 from collections.abc import Collection, Sequence
 from contextlib import suppress
-from dataclasses import replace
+from dataclasses import dataclass, field, replace
 from functools import partial
 from pathlib import Path
 
@@ -24,7 +24,7 @@ from node.base.messages.agents import LACKING_BYTES_MAX
 from node.base.messages.extra_files import EXTRA_PATHS_MAX
 from node.base.messages.tasks import TaskSpec
 from node.base.operations.questions import NO, YES, Question
-from node.tasks.requester.agent_config import ConfigSource, collect_config
+from node.tasks.requester.files.agent_config import ConfigSource, collect_config
 from node.tasks.requester.files.clone_answer import (
     BUILD_DESPITE_DENIAL,
     BUILD_NO,
@@ -34,18 +34,34 @@ from node.tasks.requester.files.clone_answer import (
     on_declined,
 )
 from node.tasks.requester.files.extra_files import checked_names
-from node.tasks.requester.files.file_rule import ANY_FOLDER, Kind, Use, may_receive_ignored, should_send
+from node.tasks.requester.files.file_rule import ANY_FOLDER, Kind, may_receive_ignored, should_send
 from node.tasks.requester.files.folder_notes import is_among, reason_of
 from node.tasks.requester.files.folder_search import folder_for, search_readable
 from node.tasks.requester.files.ignored_here import list_files
 from node.tasks.requester.files.whole_folder import is_build_folder, tool_folder_reason
-from node.tasks.requester.request import Builds, RunRequest, folder_in
+from node.tasks.requester.request import RunRequest, Use, folder_in
 from node.tasks.state.artifact_patterns import matcher
 from node.tasks.state.context import TaskContext
 
 PATTERNS_MAX = 4
 """Folders, or patterns for them, that one question names; the next task asks about the others."""
 NAMED_MAX = 20
+
+
+@dataclass(slots=True)
+class Builds:
+    """The ignored builds of a work tree, for a task that does not get its folder as it is.
+
+    Attributes:
+        lacking: The folders that it does not get, each with the reason if there is a special one.
+        roots, files: The others, and their files.
+        has_native: Some of these are machine code.
+    """
+
+    lacking: dict[str, str] = field(default_factory=dict)
+    roots: list[str] = field(default_factory=list)
+    files: dict[str, os.stat_result] = field(default_factory=dict)
+    has_native: bool = False
 
 
 async def choose_builds(context: TaskContext, request: RunRequest, snapshot: Snapshot) -> Builds:

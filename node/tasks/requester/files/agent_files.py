@@ -16,8 +16,8 @@ from node.tasks.requester.files.clone_answer import load_answer
 from node.tasks.requester.files.clone_options import usable_paths
 from node.tasks.requester.files.denied_paths import Denial, denied_in_request, find_denied
 from node.tasks.requester.files.extra_listing import Listing
-from node.tasks.requester.files.file_rule import Kind, Use, should_send
-from node.tasks.requester.request import RunRequest
+from node.tasks.requester.files.file_rule import Kind, should_send
+from node.tasks.requester.request import RunRequest, Use
 from node.tasks.state.context import TaskContext
 from node.tasks.state.task import Task
 

@@ -22,11 +22,12 @@ from node.tasks.requester.files.clone_question import AGREED_MAX, keep_paths
 from node.tasks.requester.files.denied_paths import find_denied
 from node.tasks.requester.files.extra_files import checked_names, find_plain_folder, git_for
 from node.tasks.requester.files.file_consent import FileConsent
-from node.tasks.requester.files.file_rule import Kind, Use, may_receive_ignored, should_send
+from node.tasks.requester.files.file_rule import Kind, may_receive_ignored, should_send
 from node.tasks.requester.files.find_private import is_database_folder
 from node.tasks.requester.files.folder_search import search_folder
 from node.tasks.requester.files.ignored_here import list_ignored
-from node.tasks.requester.recipients import excluded_machines
+from node.tasks.requester.files.recipients import excluded_machines
+from node.tasks.requester.request import Use
 from node.tasks.state.context import TaskContext
 from node.tasks.state.left_output import folders_of
 

@@ -5,6 +5,7 @@ from __future__ import annotations
 import dataclasses
 import os
 from collections.abc import Collection, Mapping
+from dataclasses import dataclass, field
 from pathlib import Path
 
 import trio
@@ -16,7 +17,7 @@ from node.base.git.snapshot import Snapshot
 from node.base.git.untracked import Choice
 from node.base.messages.agent_config import ConfigFile
 from node.base.messages.extra_files import EXTRA_PATHS_MAX, ExtraFiles
-from node.tasks.requester.files.agent_builds import choose_builds
+from node.tasks.requester.files.agent_builds import Builds, choose_builds
 from node.tasks.requester.files.agent_files import find_unreadable
 from node.tasks.requester.files.clone_answer import CloneAnswer, load_answer
 from node.tasks.requester.files.clone_options import agreed_paths
@@ -30,7 +31,7 @@ from node.tasks.requester.files.extra_files import (
     split_attached,
 )
 from node.tasks.requester.files.file_consent import DENIED, consent_for
-from node.tasks.requester.files.file_rule import Kind, Use, may_receive_ignored, should_send
+from node.tasks.requester.files.file_rule import Kind, may_receive_ignored, should_send
 from node.tasks.requester.files.folder_notes import (
     DENIED_TO_TOOLS,
     IGNORED,
@@ -42,11 +43,38 @@ from node.tasks.requester.files.folder_notes import (
 )
 from node.tasks.requester.files.folder_search import folder_for
 from node.tasks.requester.files.ignored_here import artifact_test, find_unsent, has_secret_name, list_ignored
-from node.tasks.requester.files.whole_folder import DECLINED, Part, without_tools_files
+from node.tasks.requester.files.whole_folder import DECLINED, Part, WholeFolder, without_tools_files
 from node.tasks.requester.files.withheld_copies import SECRET
-from node.tasks.requester.request import Draft, RunRequest, folder_in
+from node.tasks.requester.request import RunRequest, Use, folder_in
 from node.tasks.state.context import TaskContext
-from node.tasks.state.task import Task
+from node.tasks.state.differences import Files
+from node.tasks.state.task import Key, Task
+
+
+@dataclass(slots=True)
+class Draft:
+    """A request on its way to a task, with the clone's stored options.
+
+    Attributes:
+        task: The task, once it is prepared. It has a folder, and is not recorded.
+        whole: The ignored files that it gets, if it gets its folder as it is.
+        private: The names of the private files that it gets in folders of ``--with``.
+        withheld: The files of such folders that stay here, each with the reason.
+    """
+
+    request: RunRequest
+    key: Key
+    command: tuple[bytes, ...]
+    timeout_s: int
+    attached: list[ConfigFile]
+    notes: tuple[str, ...]
+    unsent: Files | None = None
+    snapshot: Snapshot | None = None
+    task: Task | None = None
+    whole: WholeFolder | None = None
+    builds: Builds = field(default_factory=Builds)
+    private: tuple[str, ...] = ()
+    withheld: Mapping[str, str] = field(default_factory=dict)
 
 
 async def take_attached(

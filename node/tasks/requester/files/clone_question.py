@@ -28,6 +28,7 @@ from node.base.system.files import read_plain
 from node.inbox.sources.questions import Proposal
 from node.tasks.environment.detect import upwards
 from node.tasks.environment.services import SERVICE_FILES, service_ports_untrusted
+from node.tasks.requester.capacity import request_capacity
 from node.tasks.requester.files.clone_answer import (
     CloneAnswer,
     asked_id,
@@ -39,17 +40,16 @@ from node.tasks.requester.files.clone_answer import (
 from node.tasks.requester.files.clone_options import agreed_paths, options_skip_reason
 from node.tasks.requester.files.extra_files import checked_names, git_for, is_plain_folder
 from node.tasks.requester.files.extra_listing import Listing, list_unrecorded
-from node.tasks.requester.files.file_rule import Kind, Use, may_receive_ignored, should_send, waits_with_declined_option
+from node.tasks.requester.files.file_rule import Kind, may_receive_ignored, should_send, waits_with_declined_option
 from node.tasks.requester.files.folder_notes import record_new_sent_paths
 from node.tasks.requester.files.folder_search import can_be_sent, folder_for, search_folder, search_readable
 from node.tasks.requester.files.ignored_here import artifact_test, list_ignored, settings_first
 from node.tasks.requester.files.path_dependencies import find_dependencies
+from node.tasks.requester.files.recipients import excluded_machines
 from node.tasks.requester.files.sent_list import fold_paths
 from node.tasks.requester.files.whole_folder import FOLDER_BYTES_MAX, Part
 from node.tasks.requester.files.withheld_copies import SECRET
-from node.tasks.requester.placement import request_capacity
-from node.tasks.requester.recipients import excluded_machines
-from node.tasks.requester.request import RunRequest, folder_in
+from node.tasks.requester.request import RunRequest, Use, folder_in
 from node.tasks.state.context import TaskContext
 from node.tasks.state.task import REQUESTED
 

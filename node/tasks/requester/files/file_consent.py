@@ -29,9 +29,9 @@ from node.tasks.requester.files.file_rule import is_approved, may_receive_ignore
 from node.tasks.requester.files.find_private import PrivateFile, find_copies, find_private, is_database_folder
 from node.tasks.requester.files.ignored_here import has_secret_name, list_ignored
 from node.tasks.requester.files.private_files import Origin, is_private_path
+from node.tasks.requester.files.recipients import excluded_machines
 from node.tasks.requester.files.tracked_files import TrackedFiles, tracked_lister
 from node.tasks.requester.files.whole_folder import DECLINED, find_withheld, ignored_origin, is_build_folder, list_parts
-from node.tasks.requester.recipients import excluded_machines
 from node.tasks.requester.request import RunRequest
 from node.tasks.state.context import TaskContext
 from node.tasks.state.left_output import parents

@@ -7,22 +7,11 @@ from enum import Enum, auto
 from mesh.base.ports import Member
 from node.base.config.sandbox_paths import is_below
 from node.tasks.requester.files.clone_answer import BUILD_DESPITE_DENIAL, BUILD_NO, CloneAnswer, asked_id
+from node.tasks.requester.request import Use
 from node.tasks.state.task import Task
 
 ANY_FOLDER = "**/"
 """In the pattern of some builds, stands for any folders."""
-
-
-class Use(Enum):
-    """The kinds of tasks."""
-
-    COMMAND = auto()
-    """A command of the person, from a shell, a script or a screen."""
-    AGENTS_COMMAND = auto()
-    DELEGATE = auto()
-    """An agent that the person starts or continues."""
-    OTHER = auto()
-    """A task that gets no ignored file by the answer, such as a job, or one whose caller may not read them."""
 
 
 class Kind(Enum):

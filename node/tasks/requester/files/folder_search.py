@@ -15,6 +15,7 @@ from mesh.base.errors import MeshError
 from mesh.base.names import NodeId
 from node.base.git.repository import Repository
 from node.base.messages.tasks import ONLY_LOOK
+from node.tasks.requester.capacity import answer_s, request_capacity
 from node.tasks.requester.files.agent_files import find_unreadable
 from node.tasks.requester.files.clone_answer import load_answer
 from node.tasks.requester.files.clone_options import usable_paths
@@ -22,7 +23,6 @@ from node.tasks.requester.files.extra_files import checked_names
 from node.tasks.requester.files.ignored_here import artifact_test
 from node.tasks.requester.files.tracked_files import tracked_lister
 from node.tasks.requester.files.whole_folder import Part, WholeFolder, choose_parts, find_clashing, find_parts
-from node.tasks.requester.placement import answer_s, request_capacity
 from node.tasks.requester.request import RunRequest
 from node.tasks.state.context import TaskContext
 

@@ -30,7 +30,7 @@ from node.base.messages.terminals import TerminalSpec
 from node.tasks.agent.config_files import ProjectFiles
 from node.tasks.agent.monitor import AgentAccount
 from node.tasks.agent.setup import login_of
-from node.tasks.requester.agent_config import left_out_line
+from node.tasks.requester.files.agent_config import left_out_line
 from node.tasks.state.terminal_spec import check_terminal
 
 RECORDED = Path(__file__).parents[3] / "support/vectors/tasks"

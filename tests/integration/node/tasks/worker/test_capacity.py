@@ -16,7 +16,6 @@ from node.base.operations.caller import CallingAgent, ProcessKey
 from node.base.peers.purposes import PURPOSE_CAPACITY
 from node.tasks import service
 from node.tasks.launcher.gpu import has_gpu
-from node.tasks.requester import placement
 from node.tasks.requester.request import RunRequest
 from tests.support.fakes.machines import Fleet
 from tests.support.fakes.overlays import until
@@ -99,7 +98,7 @@ async def test_invalid_requests_end_their_channel_and_excess_channels_are_closed
 
 
 async def test_a_machine_that_does_not_answer_is_skipped(tmp_path: Path, monkeypatch: pytest.MonkeyPatch):
-    monkeypatch.setattr(placement, "ANSWER_S", 0.05)
+    monkeypatch.setattr("node.tasks.requester.capacity.ANSWER_S", 0.05)
     fleet = Fleet(tmp_path)
     laptop, mini = fleet.machine("laptop"), fleet.machine("mini")
     with trio.fail_after(20):

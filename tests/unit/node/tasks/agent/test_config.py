@@ -17,7 +17,7 @@ from node.base.agents.config import Collector, Origin, Target
 from node.base.messages.agent_config import INSTRUCTIONS_BYTES_MAX, AgentConfig, ConfigFile
 from node.tasks.agent.config import _config_in_tree, read_config_untrusted
 from node.tasks.agent.config_files import ProjectFiles
-from node.tasks.requester.agent_config import left_out_line
+from node.tasks.requester.files.agent_config import left_out_line
 from tests.support.fakes.checkouts import write
 
 

@@ -18,14 +18,13 @@ from node.base.operations.questions import Answers, Question
 from node.hooks.gate.compiled import compile_rules
 from node.tasks.agent.config import load_config
 from node.tasks.agent.denials import compile_carried
-from node.tasks.requester import agent_config, caller_rights
+from node.tasks.requester import caller_rights
 from node.tasks.requester.agent_limits import BUDGET_CENTS, DEPTH_MAX, OPEN_MAX, limited_task
-from node.tasks.requester.files import unsent_hints
+from node.tasks.requester.files import agent_config, unsent_hints
 from node.tasks.requester.files.clone_answer import CloneAnswer
 from node.tasks.requester.files.clone_options import with_answer
-from node.tasks.requester.files.file_rule import Use
 from node.tasks.requester.last_builds import with_cutoffs
-from node.tasks.requester.request import RunRequest
+from node.tasks.requester.request import RunRequest, Use
 from node.tasks.requester.resume import FollowUp
 from node.tasks.requester.send_env import send_env
 from node.tasks.requester.workspace import with_workspace

@@ -12,6 +12,7 @@ from hypothesis import strategies as st
 from mesh.base.errors import PeerFault, Refused, Usage
 from mesh.base.names import NodeId
 from node.base.messages.tasks import ONLY_LOOK, TASK_MESSAGES, Capacity, TaskUnknown
+from node.tasks.requester.capacity import request_capacity
 from node.tasks.requester.placement import (
     LISTED_MAX,
     REQUIREMENTS_MAX,
@@ -19,7 +20,6 @@ from node.tasks.requester.placement import (
     Requirement,
     choose,
     read_requirements,
-    request_capacity,
 )
 from tests.support.fakes.desk import open_desk
 

@@ -22,8 +22,8 @@ from node.jobs.work.ports import JobSite
 from node.jobs.work.run import ActionRun, Shared
 from node.tasks.feature import _refuse_waiting
 from node.tasks.requester.files.clone_answer import edit_answer
+from node.tasks.requester.files.recipients import NOT_TRUSTED, may_receive, require_recipient
 from node.tasks.requester.mover import TaskMover
-from node.tasks.requester.recipients import NOT_TRUSTED, may_receive, require_recipient
 from tests.support.fakes.desk import SPEC, Desk, open_desk, refused
 from tests.support.fakes.desks import returning
 from tests.support.fakes.trees import make_repository

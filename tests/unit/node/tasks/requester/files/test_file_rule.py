@@ -9,7 +9,8 @@ from mesh.base.errors import Refused
 from mesh.base.names import base32
 from node.base.operations.questions import YES, Answer, Answers, Question
 from node.tasks.requester.files.clone_answer import CloneAnswer, Machines
-from node.tasks.requester.files.file_rule import Kind, Use, should_send
+from node.tasks.requester.files.file_rule import Kind, should_send
+from node.tasks.requester.request import Use
 from tests.unit.node.tasks.test_policy import member
 
 MACHINES = {

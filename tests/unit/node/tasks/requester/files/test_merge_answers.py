@@ -7,8 +7,9 @@ import random
 
 from mesh.base.names import base32
 from node.tasks.requester.files.clone_answer import CloneAnswer, Machines, asked_id
-from node.tasks.requester.files.file_rule import Kind, Use, should_send
+from node.tasks.requester.files.file_rule import Kind, should_send
 from node.tasks.requester.files.merge_answers import merge_refusals
+from node.tasks.requester.request import Use
 from tests.unit.node.tasks.requester.files.test_file_rule import MACHINES
 
 MEMBERS = [MACHINES["mini"], MACHINES["tower"]]

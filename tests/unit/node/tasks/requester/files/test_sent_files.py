@@ -26,13 +26,13 @@ from node.tasks.requester.files.declined_files import check_files
 from node.tasks.requester.files.extra_files import checked_names, split_attached
 from node.tasks.requester.files.extra_listing import Listing
 from node.tasks.requester.files.extra_store import _read
-from node.tasks.requester.files.file_rule import Kind, Use, should_send
+from node.tasks.requester.files.file_rule import Kind, should_send
 from node.tasks.requester.files.sent_files import SentFiles
 from node.tasks.requester.files.tracked_files import TrackedFiles
 from node.tasks.requester.files.tree_consent import check_setup
 from node.tasks.requester.files.tree_layout import find_masks
 from node.tasks.requester.files.whole_folder import find_parts
-from node.tasks.requester.request import RunRequest
+from node.tasks.requester.request import RunRequest, Use
 from node.tasks.requester.resume import FollowUp
 from node.tasks.space.declined import _carry_out, drop_everywhere
 from node.tasks.state.clone_tables import Deletion, add_deletions, pending_deletions
