@@ -21,6 +21,7 @@ import trio
 from mesh.base.errors import OurFault, Refused
 from mesh.base.git_environment import git_environment
 from node.base.git.tree_check import TreeTotals
+from node.base.messages.large_files import SplitFile
 from node.base.messages.transfer import TreeRef
 from node.base.system.packages import install_advice
 
@@ -80,6 +81,7 @@ class Git:
         restricted: Cache of ``restricted``: for each work tree, the time of its index, and paths that may be private.
         heads: Cache of ``snapshot``: for each work tree, a commit and its content.
         piece_starts: Cache of ``split_files``: for committed large files, the positions of their pieces.
+        joined: Cache of ``join_files``: for each path, the parts of the version that was joined last.
         measured: Cache of ``unpack``: the totals of valid trees, by their ids.
         private_repositories: The repository of each folder from :meth:`for_folder`.
     """
@@ -97,6 +99,7 @@ class Git:
         self.restricted: dict[Path, tuple[int, list[bytes]]] = {}
         self.heads: dict[Path, tuple[str, bytes]] = {}
         self.piece_starts: dict[str, dict[str, int]] = {}
+        self.joined: dict[bytes, SplitFile] = {}
         self.measured: dict[bytes, TreeTotals] = {}
         self._own = own
         self._trusted_home = trusted_home

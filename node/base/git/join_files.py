@@ -9,8 +9,10 @@ import os
 import re
 import shutil
 import tempfile
+from bisect import bisect_left
 from collections.abc import Iterable, Iterator, Mapping
 from contextlib import suppress
+from functools import partial
 from pathlib import Path
 from typing import IO
 
@@ -18,17 +20,23 @@ import trio
 
 from mesh.base.codec import decode_untrusted
 from mesh.base.errors import MeshError, PeerFault, Refused
-from node.base.git.bare import list_loose, write_large_blob, write_object
+from mesh.base.recent import put_newest
+from node.base.git.bare import list_loose, loose_path, write_large_blob, write_object
 from node.base.git.command import Git, GitFailed, feed_all, last_line
 from node.base.git.state_commit import read_bounded
 from node.base.git.tree_check import BadTree, check_path
 from node.base.git.unpack import TAKE_CONFIG, limits
-from node.base.messages.large_files import MANIFEST_BYTES_MAX, SPLIT_BYTES_MAX, Manifest, SplitFile
+from node.base.messages.large_files import MANIFEST_BYTES_MAX, SPLIT_BYTES_MAX, FilePart, Manifest, SplitFile
+from node.base.pieces import PIECE_BYTES
+from node.base.system.files import inner_place, opened_folder
 from node.base.system.free_space import DISK_FREE_BYTES_MIN
+from node.base.system.open_at import open_file
 
 TRAILER = "In-pieces: "
 """Start of the last line of a commit in pieces; the id of its snapshot follows."""
 MANIFEST = "manifest"
+JOINED_MAX = 32
+"""Files whose last parts are remembered; another one is made from git's objects alone."""
 _COMMIT = re.compile(rb"(?s)tree [0-9a-f]+\n(.*\n)\n%s([0-9a-f]{40}|[0-9a-f]{64})\n" % TRAILER.encode())
 _BLOB_LINE = re.compile(rb"([0-9a-f]+) blob ([0-9]+)\n")
 _COMMIT_FILE_BYTES_MAX = 1_024
@@ -68,13 +76,14 @@ async def edit_tree(git: Git, repo: Path, tree: str, entries: Mapping[bytes, str
         return (await git.run(["write-tree"], git_dir=repo, env=env)).decode().strip()
 
 
-async def join_files(git: Git, repo: Path, commit: str) -> str:
+async def join_files(git: Git, repo: Path, commit: str, kept_tree: Path | None = None) -> str:
     """Give a repository the snapshot that a commit in pieces stands for.
 
     Args:
         git: Git without any user's configuration.
         repo: A repository that reads that commit, and to which no task can write.
         commit: The commit in pieces, whose tree was checked.
+        kept_tree: A work tree that may have other versions of the files. It is not trusted, and only saves time.
 
     Returns:
         The id of the snapshot. The caller checks its tree.
@@ -83,7 +92,7 @@ async def join_files(git: Git, repo: Path, commit: str) -> str:
         Refused: The pieces do not make it (``bad_tree``), or there is no room for it (``disk_full``).
     """
     try:
-        return await _join(git, repo, commit)
+        return await _join(git, repo, commit, kept_tree)
     except GitFailed as failed:
         raise Refused(f"a large file cannot be joined: {last_line(failed.text)}", reason="bad_tree") from failed
     except PeerFault as fault:
@@ -92,7 +101,7 @@ async def join_files(git: Git, repo: Path, commit: str) -> str:
         raise Refused(f"a large file cannot be stored: {error.strerror}", reason="disk_full") from error
 
 
-async def _join(git: Git, repo: Path, commit: str) -> str:
+async def _join(git: Git, repo: Path, commit: str, kept_tree: Path | None) -> str:
     found = _COMMIT.fullmatch(await read_bounded(git, repo, ["cat-file", "commit", commit]))
     if found is None:
         raise BadTree("its commit names no snapshot")
@@ -100,7 +109,11 @@ async def _join(git: Git, repo: Path, commit: str) -> str:
     folder = pieces_folder(snapshot)
     listed = await read_bounded(git, repo, ["cat-file", "blob", f"{commit}:{folder}/{MANIFEST}"])
     manifest = parse_manifest_untrusted(listed, id_chars=len(commit))
-    await _write_missing(git, repo, manifest.files)
+    by_id = {file.blob.hex(): file for file in manifest.files}
+    known = await git.run(["cat-file", "--buffer", "--batch-check"], git_dir=repo, feed=_lines(by_id))
+    for line in known.decode().splitlines():
+        if line.endswith(" missing"):
+            await _join_file(git, repo, by_id[line.split()[0]], kept_tree)
     names = {MANIFEST, *(part.blob.hex() for file in manifest.files for part in file.parts)}
     entries: dict[bytes, str | None] = {f"{folder}/{name}".encode(): None for name in names}
     for file in manifest.files:
@@ -112,57 +125,88 @@ async def _join(git: Git, repo: Path, commit: str) -> str:
     return snapshot
 
 
-async def _write_missing(git: Git, repo: Path, files: Iterable[SplitFile]) -> None:
-    by_id = {file.blob.hex(): file for file in files}
-    known = await git.run(["cat-file", "--buffer", "--batch-check"], git_dir=repo, feed=_lines(by_id))
-    missing = [by_id[line.split()[0]] for line in known.decode().splitlines() if line.endswith(" missing")]
-    if not missing:
-        return
-    # The blobs that the parts come from need about as much room again, for a moment.
-    room_bytes = shutil.disk_usage(repo).free - DISK_FREE_BYTES_MIN
-    size_bytes = sum(file.size_bytes for file in missing)
-    if room_bytes < 2 * size_bytes:
+async def _join_file(git: Git, repo: Path, file: SplitFile, kept_tree: Path | None) -> None:
+    """Write a file's blob. Copying its parts from a kept version is much faster than decompressing them."""
+    if kept_tree is not None:
+        last = git.joined.get(file.path)
+        put_newest(git.joined, file.path, file, JOINED_MAX)
+        with (
+            suppress(OSError, BadTree),
+            opened_folder(kept_tree) as top,
+            inner_place(top, file.path) as (at, name),
+            open(open_file(at, os.fsdecode(name)), "rb") as kept,  # noqa: ASYNC230 - only wraps the descriptor
+        ):
+            size_bytes = os.fstat(kept.fileno()).st_size
+            if last is not None and last.size_bytes == size_bytes:
+                kept_parts = last.parts
+            else:  # It may be the committed version, which only a part that is longer than a piece is sure to name.
+                kept_parts = tuple(
+                    FilePart(part.blob, 0, size_bytes) for part in file.parts if part.size_bytes > 4 * PIECE_BYTES
+                )[:1]
+            starts = find_parts(file.parts, kept_parts)
+            await _write_blob(git, repo, file, {part: (kept.fileno(), start) for part, start in starts.items()})
+            return
+    await _write_blob(git, repo, file, {})
+
+
+def find_parts(wanted: Iterable[FilePart], parts: Iterable[FilePart]) -> dict[FilePart, int]:
+    """Return where a file that consists of some parts has those of the wanted ones that lie within one of them."""
+    placed, at = [], 0
+    for part in parts:
+        placed.append((part.blob, part.start, part.start + part.size_bytes, at))
+        at += part.size_bytes
+    placed.sort()
+    starts = {}
+    for part in wanted:
+        if number := bisect_left(placed, (part.blob, part.start + 1)):
+            blob, start, end, at = placed[number - 1]
+            if blob == part.blob and part.start + part.size_bytes <= end:
+                starts[part] = at + part.start - start
+    return starts
+
+
+async def _write_blob(git: Git, repo: Path, file: SplitFile, places: dict[FilePart, tuple[int, int]]) -> None:
+    """Write a file's blob, given a descriptor and a position for some parts; git has the others."""
+    room_bytes = shutil.disk_usage(repo).free - DISK_FREE_BYTES_MIN - file.size_bytes
+    if room_bytes < file.size_bytes:  # The blobs with its parts need about as much again, for a moment.
         raise Refused("the disk has no room to join a large file; free some space there", reason="disk_full")
-    sources = {part.blob.hex() for file in missing for part in file.parts}
+    others = set(file.parts).difference(places)
+
+    def read() -> Iterator[bytes]:
+        for part in file.parts:
+            handle, start = places[part]
+            for done in range(0, part.size_bytes, _READ_BYTES):
+                trio.from_thread.check_cancelled()
+                yield os.pread(handle, min(_READ_BYTES, part.size_bytes - done), start + done)
+
     with tempfile.TemporaryFile(dir=repo) as blobs:
-        wrap = limits(min(SPLIT_BYTES_MAX + MANIFEST_BYTES_MAX, room_bytes - size_bytes))
-        args = ["cat-file", "--buffer", "--batch"]
+        args, wrap = ["cat-file", "--buffer", "--batch"], limits(min(SPLIT_BYTES_MAX + MANIFEST_BYTES_MAX, room_bytes))
         async with git.open(args, git_dir=repo, config=TAKE_CONFIG, stdout=blobs.fileno(), wrap=wrap) as process:
-            await feed_all(process, _lines(sources))
-        places = await trio.to_thread.run_sync(_find_blobs, blobs)
-        for file in missing:
-            await trio.to_thread.run_sync(_write_blob, repo, file, blobs, places)
+            await feed_all(process, _lines({part.blob.hex() for part in others}))
+        starts = await trio.to_thread.run_sync(_find_blobs, blobs)
+        places |= {part: (blobs.fileno(), starts[part.blob.hex()] + part.start) for part in others}
+        write = partial(write_large_blob, repo, file.size_bytes, read(), sha256=len(file.blob) == 32)
+        with suppress(ValueError):
+            if (blob := await trio.to_thread.run_sync(write)) == file.blob.hex():
+                return
+            loose_path(repo, blob).unlink()
+    raise BadTree("its pieces have another content")
 
 
 def _lines(ids: Iterable[str]) -> bytes:
     return "".join(f"{one}\n" for one in ids).encode()
 
 
-def _find_blobs(blobs: IO[bytes]) -> dict[str, range]:
-    """Return where each blob is in the output of ``git cat-file --batch``."""
-    places = {}
+def _find_blobs(blobs: IO[bytes]) -> dict[str, int]:
+    """Return where each blob starts in the output of ``git cat-file --batch``."""
+    starts = {}
     blobs.seek(0)
     while line := blobs.readline():
         if (found := _BLOB_LINE.fullmatch(line)) is None:
             raise BadTree("a piece is missing")
-        start = blobs.tell()
-        place = places[found[1].decode()] = range(start, start + int(found[2]))
-        blobs.seek(place.stop + 1)
-    return places
-
-
-def _write_blob(repo: Path, file: SplitFile, blobs: IO[bytes], places: Mapping[str, range]) -> None:
-    def read() -> Iterator[bytes]:
-        for part in file.parts:
-            place = places[part.blob.hex()][part.start : part.start + part.size_bytes]
-            for at in place[::_READ_BYTES]:
-                trio.from_thread.check_cancelled()
-                yield os.pread(blobs.fileno(), min(_READ_BYTES, place.stop - at), at)
-
-    with suppress(ValueError):
-        if write_large_blob(repo, file.size_bytes, read(), sha256=len(file.blob) == 32) == file.blob.hex():
-            return
-    raise BadTree("its pieces have another content")
+        starts[found[1].decode()] = blobs.tell()
+        blobs.seek(int(found[2]) + 1, os.SEEK_CUR)
+    return starts
 
 
 async def join_from(git: Git, repo: Path, lender: Path, snapshot: str | None) -> None:

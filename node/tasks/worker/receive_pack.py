@@ -116,9 +116,12 @@ class _Transfer:
     mirror: Mirror | None
     boundary: tuple[bytes, ...] = ()
     of_extra_files: bool = False
+    kept_tree: Path | None = None
 
 
-async def receive_tree(context: TaskContext, channel: Channel, task: Task, parts: PartialPacks) -> None:
+async def receive_tree(
+    context: TaskContext, channel: Channel, task: Task, parts: PartialPacks, kept_tree: Path | None = None
+) -> None:
     """Receive a task's tree: only new objects, or all of them if the ones stored here turn out to be damaged.
 
     Args:
@@ -126,6 +129,7 @@ async def receive_tree(context: TaskContext, channel: Channel, task: Task, parts
         channel: Channel on which the offer arrived.
         task: A task with a tree and a prepared folder.
         parts: Has the start of the pack if an earlier transfer broke, and gets it if this one does.
+        kept_tree: May have parts of its large files.
 
     Raises:
         Refused, BadTree: See :func:`node.base.git.unpack.take_tree_untrusted`.
@@ -141,7 +145,7 @@ async def receive_tree(context: TaskContext, channel: Channel, task: Task, parts
         # They come first, since the end of the tree tells the requester that the task may run.
         files = _Transfer(extra.commit, folder / EXTRA, context.extra_mirror_of(task), of_extra_files=True)
         await _resume(context, channel, task, files, parts)
-    tree = _Transfer(commit, folder, context.mirror_of(task), task.spec.boundary)
+    tree = _Transfer(commit, folder, context.mirror_of(task), task.spec.boundary, kept_tree=kept_tree)
     end = await _resume(context, channel, task, tree, parts)
     with suppress(OSError):
         create_tree_refs(folder / "repo", end, tree.commit)
@@ -178,7 +182,7 @@ async def _receive(
         await take_tree_untrusted(git, folder, commit, chunks, mirror, transfer.boundary)
         if not transfer.of_extra_files:
             await store_git_state(git, folder, task.spec)
-            await _join_pieces(git, folder, task.spec)
+            await _join_pieces(git, folder, task.spec, transfer.kept_tree)
 
     async with (
         nullcontext()
@@ -207,11 +211,11 @@ async def _receive(
     return chunks.end
 
 
-async def _join_pieces(git: Git, folder: Path, spec: TaskSpec) -> None:
+async def _join_pieces(git: Git, folder: Path, spec: TaskSpec, kept_tree: Path | None) -> None:
     """Make the tree of a task from its commit in pieces, if it has one, and check it like any received tree."""
     if not spec.pieces:
         return
-    if await join_files(git, folder / "repo", spec.pieces) != spec.tree:
+    if await join_files(git, folder / "repo", spec.pieces, kept_tree) != spec.tree:
         raise Refused("the received pieces belong to another tree", reason="bad_tree")
     try:
         totals = await count_tree(git, folder / "repo", str(spec.tree))

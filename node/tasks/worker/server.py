@@ -382,7 +382,8 @@ class TaskServer:
                 step_files.read_files_untrusted(data)
                 await step_files.store(self._context, task, step_files.FILES, data)
             if task.spec.tree is not None:
-                await receive_tree(self._context, channel, task, self.partial_packs)
+                kept_tree = self._queue.runner.workspaces.kept_tree(task) if task.spec.pieces else None
+                await receive_tree(self._context, channel, task, self.partial_packs, kept_tree)
 
     async def _cancel(self, peer: NodeId, cancel: Cancel) -> TaskReport:
         """Cancel a task permanently; if its offer has not arrived yet, it is refused when it does."""

@@ -150,6 +150,11 @@ class Workspaces:
         is_plain = spec.step is None and spec.terminal is None and not spec.cluster
         return bool(spec.workspace and spec.tree) and is_plain and self._context.is_mine(task.key.requester)
 
+    def kept_tree(self, task: Task) -> Path | None:
+        """Return the tree of a kept workspace that a task may get; None if there is none."""
+        trees = (self._place(name) / "tree" for name in self._names(task)) if self.is_wanted(task) else ()
+        return next((tree for tree in trees if tree.exists()), None)
+
     async def take(self, task: Task) -> SetupState | None:
         """Check a task's tree out, in its kept workspace if that is usable, and return the state of its setup.
 

@@ -5,6 +5,7 @@ from __future__ import annotations
 import random
 import subprocess
 from dataclasses import replace
+from itertools import pairwise
 from pathlib import Path
 
 import pytest
@@ -99,6 +100,25 @@ async def test_a_snapshot_is_joined_without_the_record_of_its_task(tmp_path: Pat
         make_bare(repo := tmp_path / f"{lender.name}-rescue", sha256=False, alternates=[lender / "objects"])
         await join_from(own_git(tmp_path), repo, lender, snapshot)
         assert sh(repo, "show", f"{split.commit}:data/rows") == f"{CONTENT}more"
+
+
+@pytest.mark.parametrize("is_altered", [False, True])
+async def test_a_kept_version_gives_its_parts_unless_it_was_altered(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, is_altered: bool
+):
+    top, git, kept, read = edited(tmp_path), own_git(tmp_path), tmp_path / "kept", []
+    (kept / "data").mkdir(parents=True)
+    find_blobs = joining._find_blobs
+    monkeypatch.setattr(joining, "_find_blobs", lambda blobs: read.append(find_blobs(blobs)) or read[-1])
+    versions = [CONTENT, f"first\n{CONTENT}", f"first\n{CONTENT}last\n"]
+    for number, (before, now) in enumerate(pairwise(versions)):
+        (kept / "data/rows").write_text(before.upper() if is_altered else before)
+        (top / "data/rows").write_text(now)
+        split = await snap(top, str(number), in_pieces=True)
+        there = receive(tmp_path, str(number), split)
+        await join_files(git, there, split.pieces, kept)
+        assert sh(there, "show", f"{split.commit}:data/rows") == now.strip()
+        assert (sh(top, "rev-parse", "HEAD:data/rows") in read[-1]) == is_altered
 
 
 @pytest.mark.parametrize(
