@@ -33,6 +33,8 @@ class MeshError(Exception):
     kind: ClassVar[str] = "failed"
     question: Any = None
     """The question, as JSON values, whose answer would lift the error."""
+    facts = ""
+    """The hash of what that question is about."""
 
     def __init__(self, message: str, *, hint: str = "", reason: str = "") -> None:
         super().__init__(message)

@@ -13,6 +13,7 @@ from contextlib import nullcontext
 from functools import partial
 from itertools import count
 from pathlib import Path
+from typing import Any
 
 import msgspec
 import trio
@@ -23,6 +24,7 @@ from mesh.base.errors import Refused, Usage
 from mesh.base.printable import one_line
 from node.base.features import Node
 from node.base.operations.call import Call
+from node.base.operations.questions import Answers, Question, answers_of
 from node.jobs.branch.accept import Accepted, accept, explaining_faults
 from node.jobs.branch.base import as_text, named
 from node.jobs.branch.branch import JobBranch
@@ -49,6 +51,8 @@ from node.tasks.feature import TASKS
 TITLE_CHARS_MAX = 60
 """Characters of a job's text in the first line of its merge commit."""
 
+FIX = "fix"
+"""The choice that has an agent fix a failed check."""
 _SPENT = "spent"
 """Mark of a run whose failure was reported, so that the next ``accept`` runs the check anew."""
 
@@ -56,25 +60,47 @@ _SPENT = "spent"
 async def accept_job(node: Node, jobs: FleetJobs, call: Call) -> object:
     """Merge a job into a branch, and then tell the job; one that is accepted already can go into a further branch."""
     into, tip = _arguments(call)
+    answers = answers_of(call)
+    answers.stop_at_no("nothing was changed")
     lock = node.get(TASKS).results.lock
     async with lock:
         result = await _load(node, jobs, call)
         job, job_branch = result.job, result.job_branch
         update = await _find_update(call, job, job_branch, into)
-        if update is not None and call.flag("update") and (update.conflicts or has_check(job)):
+        should_update = call.flag("update")
+        should_check = has_check(job) and not call.flag("no_check")
+        # The answer is looked up first, so that a check that has failed does not run again.
+        if update is not None and (answer := answers.find(_merge_question(update))):
+            should_update = bool(update.conflicts) or answer.choice == FIX
+            should_check = False
+        if update is not None and should_update and (update.conflicts or has_check(job)):
             check_tip("the branch", update.head, tip)
             return await jobs.update(job.id, job_branch.base, replace(update, is_asked=True))
         if update is not None:  # A conflict or a claim is not to wait for the check.
             await _rehearse(call, result, update)
-        if update is None or update.conflicts or call.flag("no_check") or not has_check(job):
+        if update is None or update.conflicts or not should_check:
             return await _merge(jobs, call, result)
     # The check may take long, and other results can be applied meanwhile.
-    trouble = await _check(jobs, call, job, job_branch, update)
+    try:
+        trouble = await _check(jobs, call, job, job_branch, update)
+    except Refused as refused:
+        if refused.reason != "check_failed":
+            raise
+        raise _merge_question(update, refused.message, refused.hint) from None
     async with lock:
         result = await _load(node, jobs, call)
         if result.job.line != update.line:
             raise Refused("the job has gone on meanwhile; accept it again when it has finished", reason="changed")
         return await _merge(jobs, call, result, None if trouble else update, trouble)
+
+
+def _merge_question(update: Update, message: str = "", hint: str = "") -> Question:
+    """Ask how to go on with a merge that has conflicts, or else whose check has failed."""
+    about = [update.line, update.head]
+    if update.conflicts:
+        return Question(message, "Have an agent resolve it?", reason="conflict", hint=hint, about=about)
+    prompt = f'Merge it all the same? Choose "{FIX}" to have an agent fix it first.'
+    return Question(message, prompt, reason="check_failed", hint=hint, about=about, third_choice=FIX)
 
 
 def _arguments(call: Call) -> tuple[str, str]:
@@ -95,20 +121,26 @@ async def _load(node: Node, jobs: FleetJobs, call: Call) -> JobResult:
     if job.state != "accepted":
         check_order(job, Order(verb="accept"))
     check_others(result, call)  # Before the check of the merge, which would run their code.
-    _check_update(job, call)
+    await _check_update(jobs, job, call)
     return result
 
 
-def _check_update(job: Job, call: Call) -> None:
-    """Refuse the change with which an agent has updated a job, unless the caller names the very result that has it."""
+async def _check_update(jobs: FleetJobs, job: Job, call: Call) -> None:
+    """Ask about the change with which an agent has updated a job, unless the caller names the result that has it."""
     step, short, commit = last_of(job), job.id[:12], job.line[:16]
     is_named = (call.optional_text("updated", bytes_max=64) or "").startswith(commit)
     if step and agent_files(step) and job.state != "accepted" and not is_named:
-        raise Refused(
+        # Only the machine that runs the job has the commits of its steps.
+        change: Any = await jobs.route(Call("job.diff", {**call.args, "step": step.plan.name}))
+        question = Question(
             f"the job is updated and not merged yet; an agent changed {named(agent_files(step))}",
+            "Merge the job with this change?",
             reason="updated",
             hint=f"read hivemesh diff {short}/{step.plan.name}, then: hivemesh job accept {short} --updated {commit}",
+            about=[job.line],
+            diff=str(change["diff"]),
         )
+        answers_of(call).confirm(question)
 
 
 async def _find_update(call: Call, job: Job, job_branch: JobBranch, into: str) -> Update | None:
@@ -128,22 +160,20 @@ async def _rehearse(call: Call, result: JobResult, update: Update) -> None:
             job.line,
             "",
             tip=tip,
-            yes_executes=True,
+            answers=Answers(agreed=["runs_later"], is_person=True),
             check=partial(check_delivery, job, job_branch, call),
             is_dry_run=True,
         )
     except Refused as refused:
         if refused.reason != "conflict" or not update.conflicts:
             raise
-        way = f"to have an agent resolve them: hivemesh job accept {job.id[:12]} --update"
+        branch = job_branch.base.branch or "HEAD"
+        message = f"the job conflicts with {branch} in {named(update.conflicts)}; nothing was changed"
         if result.open_prs:
             way = f"resolve them on the pull request's branch, see hivemesh job pr list {job.id[:12]}"
-        raise Refused(
-            f"the job conflicts with {job_branch.base.branch or 'HEAD'} in {named(update.conflicts)}; "
-            "nothing was changed",
-            reason="conflict",
-            hint=f"{way}; {refused.hint}",
-        ) from None
+            raise Refused(message, reason="conflict", hint=f"{way}; {refused.hint}") from None
+        way = f"to have an agent resolve them: hivemesh job accept {job.id[:12]} --update"
+        raise _merge_question(update, message, f"{way}; {refused.hint}") from None
 
 
 async def _check(jobs: FleetJobs, call: Call, job: Job, job_branch: JobBranch, update: Update) -> str:
@@ -170,8 +200,8 @@ async def _merge(
             f"Merge job: {brief(one_line(job.text, 4 * TITLE_CHARS_MAX), TITLE_CHARS_MAX)}",
             into=into,
             tip=tip,
-            yes_executes=call.flag("yes_executes"),
             agreed=agreed_files(jobs, result),
+            answers=answers_of(call),
             check=partial(check_delivery, job, job_branch, call),
             checked=checked,
             original=original_line(job) if job.line == result.own_line else "",

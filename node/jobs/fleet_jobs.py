@@ -205,7 +205,8 @@ class FleetJobs:
                 f"{home.name}, the machine of this job, is away; the job's tasks keep running, and nothing new starts",
                 hint="see hivemesh machine list",
             )
-        return await call_machine(self._node.channels, home, PURPOSE_JOBS, operation, args, on_event)
+        asks = operation in WRITING
+        return await call_machine(self._node.channels, home, PURPOSE_JOBS, operation, args, on_event, asks=asks)
 
     # For accept and apply --------------------------------------------------------------------------------------
 

@@ -14,6 +14,7 @@ from msgspec.structs import replace
 from mesh.base.errors import Refused, Usage
 from node.base.features import Node
 from node.base.operations.call import Call
+from node.base.operations.questions import answers_of
 from node.base.operations.server import OperationHandler
 from node.jobs.branch.accept import apply, explaining_faults, relocated
 from node.jobs.branch.branch import CUT_OFF, JobBranch, discarded_copy
@@ -26,7 +27,7 @@ from node.jobs.state.job import Job
 from node.jobs.state.stack import Caution, open_links
 from node.jobs.steps.turn import listed
 from node.sessions.feature import WATCHER
-from node.tasks.apply.plan import MergePlan
+from node.tasks.apply.plan import MergePlan, merge_question
 from node.tasks.feature import TASKS
 from node.tasks.result_handlers import EditGate
 
@@ -154,21 +155,13 @@ def agreed_files(jobs: FleetJobs, result: JobResult) -> list[str]:
 
 
 async def _apply(node: Node, jobs: FleetJobs, call: Call) -> object:
-    """Put the steps that are merged so far into a work tree; an event lists the changes before a confirmation is asked
-    for.
-    """
-
-    def shown(top: str, plan: MergePlan) -> dict[str, object]:
-        return {"job": job.id, "state": job.state, "top": top, "tree": plan.after, **plan.json()}
+    """Put the steps that are merged so far into a work tree."""
+    answers = answers_of(call)
+    answers.stop_at_no("nothing was changed")
 
     async def agree(top: str, plan: MergePlan) -> None:
-        await call.event({"kind": "plan", **shown(top, plan)})
-        if plan.needs_yes and not (call.flag("yes") or call.optional_text("seen", bytes_max=64) == plan.after):
-            message = (
-                "your work tree was changed since the job started; both sides' changes can be merged without a "
-                "conflict."
-            )
-            raise Refused(message, reason="needs_yes", hint="add --yes to merge them")
+        if plan.needs_yes and not call.flag("yes"):
+            answers.confirm(merge_question(plan, "the job started"))
         await check_delivery(job, job_branch, call, [os.fsdecode(change.path) for change in plan.changes])
         if call.agent is not None:  # Only its tool gets here, for a job that is ready.
             gate = EditGate(node.home.gate_dir, node.get(WATCHER), node.journal)
@@ -183,15 +176,10 @@ async def _apply(node: Node, jobs: FleetJobs, call: Call) -> object:
             raise Usage(
                 f"job {job.id[:12]} has no merged changes to apply", hint=f"see hivemesh job show {job.id[:12]}"
             )
-        top, plan, written = await apply(
-            job_branch,
-            job.line,
-            cwd_of(call),
-            agree,
-            yes_executes=call.flag("yes_executes"),
-            agreed=() if call.agent else agreed_files(jobs, result),
-        )
+        agreed = () if call.agent else agreed_files(jobs, result)
+        top, plan, written = await apply(job_branch, job.line, cwd_of(call), agree, agreed=agreed, answers=answers)
         if job.state == "ready" or not job.ended:
             with trio.CancelScope(shield=True):
                 await jobs.note_applied(job.id, result.own_line)
-        return shown(top, plan) | written.json() | result.json()
+        shown = {"job": job.id, "state": job.state, "top": top, "tree": plan.after, **plan.json()}
+        return shown | written.json() | result.json()

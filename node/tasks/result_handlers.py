@@ -5,6 +5,7 @@ from __future__ import annotations
 import os
 import posixpath
 import shlex
+from collections.abc import Sequence
 from dataclasses import dataclass, replace
 from functools import partial
 from itertools import product
@@ -21,6 +22,7 @@ from node.base.journal.journal import Journal
 from node.base.messages.tasks import ARGUMENTS_MAX, ARGV_BYTES_MAX
 from node.base.operations.call import Call
 from node.base.operations.caller import RUN_IT_YOURSELF, CallingAgent
+from node.base.operations.questions import Question, answers_of
 from node.base.system.remove import remove_parts
 from node.hooks.gate.check import check_call
 from node.hooks.gate.compiled import read_compiled
@@ -29,7 +31,7 @@ from node.sessions.watcher import Watcher
 from node.tasks.apply.apply import ApplyJob, left_out_hint, on_disk
 from node.tasks.apply.artifacts import find_replaced_non_builds, gather_artifacts, plan_artifacts, write_artifacts
 from node.tasks.apply.ignored_at_home import ignored_among, move_away
-from node.tasks.apply.plan import check_plan, name_some
+from node.tasks.apply.plan import LISTED_MAX, check_plan, name_some
 from node.tasks.requester.receive_files import Received, confirm_written
 from node.tasks.requester.resume import newest_task
 from node.tasks.service import Tasks
@@ -131,9 +133,8 @@ async def _check_clone(tasks: Tasks, call: Call, task: Task) -> None:
 
 
 async def apply_change(tasks: Tasks, call: Call, task: Task, gate: EditGate | None = None) -> dict[str, object]:
-    """Apply a task's changes, undo them or create a branch; an event lists the planned changes first, even if they are
-    then refused.
-    """
+    """Apply a task's changes, undo them or create a branch."""
+    answers_of(call).stop_at_no("nothing was changed")
     results, cwd, undo = tasks.results, folder_of_call(call), call.flag("undo")
     branch = call.optional_text("branch", bytes_max=256)
     if undo and branch is not None:
@@ -167,9 +168,9 @@ async def apply_change(tasks: Tasks, call: Call, task: Task, gate: EditGate | No
             "tree": job.plan.after,
             "conflicts": marked,
         }
-        shown |= job.plan.json() | replace(chain, later=None if undo else _later_change(tasks, task)).json()
-        await call.event({"kind": "plan", **shown})
-        await _check_consent(tasks, call, job)
+        chain = replace(chain, later=None if undo else _later_change(tasks, task))
+        shown |= job.plan.json() | chain.json()
+        await _check_consent(tasks, call, job, chain.json()["notes"])
         paths = [os.fsdecode(change.path) for change in job.plan.changes]
         worked = (0, 0) if undo else (chain.tasks[0].created_ms, task.ended_ms or task.created_ms)
         await _check_edits(tasks, call, gate, job.repository, job.repository.top, paths, worked)
@@ -178,20 +179,15 @@ async def apply_change(tasks: Tasks, call: Call, task: Task, gate: EditGate | No
     return shown | written.json() | {"undone": undo, "commits": commits}
 
 
-async def _check_consent(tasks: Tasks, call: Call, job: ApplyJob) -> None:
+async def _check_consent(tasks: Tasks, call: Call, job: ApplyJob, notes: list[str]) -> None:
     """Refuse a change that has conflicts, or needs a yes that the call lacks."""
-    # A confirmation is valid only for the changes that were shown; if they differ by now, they are shown again.
+    answers = answers_of(call)
     yes = call.flag("yes") or call.optional_text("seen", bytes_max=64) == job.plan.after
     task, undo = job.task, job.change.undo
+    # The exit code of ``run --apply`` is that of its command, so it could not report markers.
+    markers = None if call.flag("after_run") else call.flag("markers")
     try:
-        check_plan(
-            job.plan,
-            task.text_id,
-            undo=undo,
-            yes=yes,
-            yes_executes=call.flag("yes_executes"),
-            markers=call.flag("markers"),
-        )
+        check_plan(job.plan, task.text_id, answers, notes=notes, undo=undo, yes=yes, markers=markers)
     except Refused as refused:
         if refused.reason in ("conflict", "needs_yes"):
             refused.hint = left_out_hint(job.chain) + refused.hint
@@ -223,6 +219,7 @@ async def _check_edits(
 
 async def apply_artifacts(tasks: Tasks, call: Call, task: Task, gate: EditGate | None = None) -> object:
     """Write a task's files that match some patterns into the work tree."""
+    answers_of(call).stop_at_no("nothing was changed")
     results, context = tasks.results, tasks.context
     patterns = call.texts("artifacts", count_max=ARGUMENTS_MAX, bytes_max=ARGV_BYTES_MAX)
     async with results.lock:
@@ -263,8 +260,20 @@ async def apply_artifacts(tasks: Tasks, call: Call, task: Task, gate: EditGate |
 
 def _refuse_unless_kept(call: Call, doubt: str) -> None:
     """Refuse the call, unless its caller asks about such files, and then fetches them again."""
-    if not call.flag("keep_newer"):
+    if call.agent is not None or not call.flag("asks"):
         raise Refused(f"nothing was written; {doubt}", reason="needs_yes", hint="to take it all the same, add --yes")
+
+
+def _replace_question(received: Received, kept: Sequence[str] = ()) -> Question:
+    """Ask about the artifacts that were not written. It comes with the reply, so that a no costs no second transfer."""
+    later = list(map(os.fsdecode, received.newer))
+    doubts = []
+    if kept:
+        doubts.append(f"yours is newer, and was kept: {first_few(kept, LISTED_MAX, escaped_exactly)}")
+    if later:
+        doubts.append(f"{_LATER}: {first_few(later, LISTED_MAX, escaped_exactly)}")
+    about = [sorted(later), sorted(map(os.fsdecode, received.older))]
+    return Question("; ".join(doubts), "Take it anyway?" if later else "Replace it?", reason="needs_yes", about=about)
 
 
 async def _write_received(
@@ -284,7 +293,7 @@ async def _write_received(
         for path in in_git:
             received.files.pop(path, None)
     later = list(map(os.fsdecode, received.newer))
-    may_replace = call.flag("yes") or call.flag("replace")
+    may_replace = call.flag("yes") or answers_of(call).find(_replace_question(received)) is not None
     if later and may_replace:
         await call.warn(f"{_LATER}: {first_few(later, 1)}")
     elif later:
@@ -330,7 +339,7 @@ async def _write_received(
     non_builds = await trio.to_thread.run_sync(find_replaced_non_builds, top, plan, in_git)
     with on_disk(is_writing=True):
         copy = await write_artifacts(context, task, top, received.files, plan)
-    return {
+    reply: dict[str, object] = {
         "task": task.text_id,
         "top": str(top),
         "files": [{"path": os.fsdecode(path), "change": "M" if stamp else "A"} for path, stamp in plan.seen.items()],
@@ -345,3 +354,6 @@ async def _write_received(
         "set_aside": copy_json(copy),
         "replaced_non_builds": non_builds,
     }
+    if (kept or later) and not may_replace:
+        reply["question"] = _replace_question(received, kept).question
+    return reply

@@ -20,6 +20,7 @@ from mesh.records.kinds import EXPULSION, LEAVING, TERMINAL
 from node.base import replies
 from node.base.operations.call import Call
 from node.base.operations.caller import RUN_IT_YOURSELF
+from node.base.operations.questions import Question, answers_of
 from node.base.operations.server import HandlerOf
 from node.tasks.service import Tasks, may_read_task
 from node.tasks.state.ref_store import open_store
@@ -114,6 +115,8 @@ class OrderHandlers:
         """Remove a terminal, or a work tree whose terminal is gone; changes in a tree that this machine sent are
         fetched first.
         """
+        answers = answers_of(call)
+        answers.stop_at_no("nothing was removed")
         worktree, force = call.flag("worktree"), call.flag("force")
         text = call.text("terminal", bytes_max=4096)
         try:
@@ -131,7 +134,14 @@ class OrderHandlers:
             removal = await self.worktrees.remove(path, force=force)
             return {"terminal": None, "title": str(path), "kept": removal.kept, "set_aside": copy_json(removal.copy)}
         kept = await self._keep_changes(terminal, force=force)
-        done = await self.orders.send(terminal.node, order_for(terminal.id, "rm", worktree=worktree, force=force))
+        try:
+            done = await self.orders.send(terminal.node, order_for(terminal.id, "rm", worktree=worktree, force=force))
+        except Refused as refused:
+            if refused.reason != "uncommitted":
+                raise
+            message, prompt = refused.message, "Remove it, and keep that work under a ref?"
+            answers.confirm(Question(message, prompt, reason="uncommitted", hint=refused.hint, about=[message]))
+            done = await self.orders.send(terminal.node, order_for(terminal.id, "rm", worktree=worktree, force=True))
         if (opened := self._opened(terminal.id)) is not None:
             await self._release(opened)
         copy = {"id": done.copy, "files": list(done.files)} if done.copy else None

@@ -119,9 +119,10 @@ def job_routes() -> list[Route]:
         post(
             f"{one}/accept",
             "always",
-            pass_on("job.accept"),
+            pass_on("job.accept", limited=True),
             "Merge a ready job into its branch.",
-            {"into": str, "yes_executes": bool, "no_check": bool, "update": bool, "updated": str, "wait_s": int},
+            {"into": str, "yes_executes": bool, "no_check": bool, "update": bool, "updated": str, "wait_s": int}
+            | {"answers": dict},
             is_long=True,
         ),
         post(

@@ -89,13 +89,13 @@ def data_of(request: Request) -> bytes:
         raise Usage("data_b64 must be base64") from None
 
 
-def pass_on(operation: Name[Any], finish: Callable[[Any], object] | None = None) -> Handler:
-    """Make the handler that runs an operation with the request's fields; ``finish`` completes its row, or each of its
-    rows.
+def pass_on(operation: Name[Any], finish: Callable[[Any], object] | None = None, **fixed: object) -> Handler:
+    """Make the handler that runs an operation with the request's fields and the ``fixed`` ones; ``finish`` completes
+    its row, or each of its rows.
     """
 
     async def handler(request: Request) -> object:
-        found = await request.call(operation, request.args)
+        found = await request.call(operation, {**request.args, **fixed})
         return found if finish is None else [finish(row) for row in found] if isinstance(found, list) else finish(found)
 
     return handler

@@ -109,20 +109,6 @@ async def _start_task(request: Request) -> object:
     ) | {"notes": notes}
 
 
-async def _apply(request: Request) -> object:
-    """Apply or undo a result. A question is a reply, since the yes must name the changes that it was asked about."""
-    plan: dict[str, Any] = {}
-    try:
-        return await request.call("apply", request.args, plan.update) | {"asks": None}
-    except Refused as refused:
-        is_question = refused.reason in ("needs_yes", "runs_later") or (
-            refused.reason == "conflict" and plan.get("conflicts")
-        )
-        if not (is_question and plan):
-            raise
-        return {"asks": refused.reason, "message": refused.message, "notes": plan["notes"], "tree": plan["tree"]}
-
-
 async def _conversation(request: Request) -> object:
     parts: deque[object] = deque(maxlen=EARLIER_PARTS_MAX + 1)
     found = await request.call(
@@ -383,9 +369,9 @@ def make_routes(parts: WebParts, feed: Feed) -> list[Route]:
         post(
             "/api/tasks/{task}/apply",
             "always",
-            _apply,
+            pass_on(replies.APPLY, limited=True),
             "Apply a task's changes to the work tree that was sent, undo them, or put them on a branch.",
-            {"undo": bool, "branch": str, "seen": str, "yes_executes": bool, "markers": bool},
+            {"undo": bool, "branch": str, "seen": str, "yes_executes": bool, "markers": bool, "answers": dict},
         ),
         post(
             "/api/tasks/{task}/dismiss", "always", pass_on("inbox.dismiss"), "Hide a task's result from `/api/ready`."

@@ -208,9 +208,9 @@ def test_a_result_that_needs_a_yes_is_applied_only_after_it_and_can_be_undone(pa
     page.click("a.row", ".envrc")
     page.click("button", "Apply")
     for question in ("programs run later", "was changed since"):
-        page.find(".problem", question)
+        page.find(".asked", question)
         assert not (folder / ".envrc").exists()
-        page.click("button", "Yes, apply it")
+        page.click(".asked button[aria-disabled=false]", "Yes")
     page.find(".detail", "Applied: 2 files")
     assert all(text in (folder / "prices.py").read_text() for text in ("=20", "# mine"))
     assert verb(laptop, "ready") == []

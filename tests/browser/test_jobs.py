@@ -13,6 +13,7 @@ from tests.process.job_scenes import PLAN, STUCK, open_served_fleet
 from tests.process.jobs import PLANNER, WRITER, Fleet, letter
 from tests.process.nodes import Network, Node, until
 from tests.support.fakes.browser import needs_browser
+from tests.support.fakes.command_user import asking
 
 pytestmark = needs_browser
 PICKED = "document.querySelector('.options [aria-pressed=true]')?.textContent"
@@ -96,19 +97,21 @@ def test_accept_names_the_update_that_is_shown_and_an_agent_fixes_a_red_merge_on
         "update": {"step": "update", "files": ["out.txt"]},
         "actions": [{"do": "accept", "label": "Accept"}],
     }
+    question = asking("check_failed", third_choice="fix").question
     replies = {
         f"GET {route}": real_reply(page, route) | ready,
         f"GET {route}/diff?step=update": real_reply(page, f"{route}/diff"),
-        f"POST {route}/accept": {"error": {"kind": "refused", "reason": "check_failed", "message": "The check fails."}},
+        f"POST {route}/accept": {"error": {"kind": "refused", "message": "The check fails.", "question": question}},
     }
     with scripted(page, replies):
         page.go(f"jobs/{job}")
         page.find(".code.added", "built")
         page.click(".detail button.primary", "Accept")
         page.confirm()
-        page.click(".detail button[aria-disabled=false]", "Have an agent fix it")
+        page.click(".detail button[aria-disabled=false]", "Fix")
         until("both are sent", lambda: len(posted(page)) == 2)
-    assert [body for _, body in posted(page)] == [{"updated": "c0ffee"}, {"updated": "c0ffee", "update": True}]
+    answers = {"d1": {"choice": "fix", "paths": []}}
+    assert [body for _, body in posted(page)] == [{"updated": "c0ffee"}, {"updated": "c0ffee", "answers": answers}]
 
 
 def test_words_for_the_lead_outlast_a_reload_until_they_are_sent(page: Page, job: str):

@@ -32,7 +32,7 @@ from tests.support.message_shapes import (
     with_nested,
 )
 
-DIGESTS = {12: "3c106975055bba05"}
+DIGESTS = {12: "d7474e49f936485f"}
 """The digest of all message shapes at each ``REVISION``."""
 
 NEVER_SENT = (

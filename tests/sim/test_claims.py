@@ -12,7 +12,7 @@ from node.base.messages.keeper import CLOSED, FULL, KEEPER_MESSAGES, TAKEN, Ask,
 from node.coordination.claims.exclusive import holder, keeper
 from node.coordination.claims.exclusive.core import Nominate, Received, Refresh, Release
 from node.coordination.claims.exclusive.election import Election
-from node.coordination.claims.exclusive.fence import held_refusal, stale_refusal
+from node.coordination.claims.exclusive.fence import held_questions, stale_questions
 from node.coordination.claims.exclusive.wire import read_message_untrusted, wish_of
 from tests.effort import soak_only
 from tests.sim.claims import REPOSITORY, Host, World, simulate
@@ -217,18 +217,15 @@ def test_a_result_under_an_older_token_is_refused_also_if_its_machine_was_away()
     claim = world.settled[other].claim
 
     def refusal(path: str, *, is_heard: bool = True) -> str:
-        found = stale_refusal(
+        found = stale_questions(
             mini.core.holder.periods.during(began_ms, began_ms + 1), [path], lambda one: False, is_heard=is_heard
         )
-        return found.message if found else ""
+        return next((question.message for question in found), "")
 
     assert "the keeper cannot be reached" in refusal("db/b", is_heard=False)
-    assert held_refusal([claim], ["db/a/x"], lambda one: False, 0).reason == "claimed"
-    assert (
-        held_refusal([claim], ["db/ab"], lambda one: False, 0)
-        is held_refusal([claim], ["db/a"], lambda one: True, 0)
-        is None
-    )
+    assert next(held_questions([claim], ["db/a/x"], lambda one: False, 0)).reason == "claimed"
+    assert not list(held_questions([claim], ["db/ab"], lambda one: False, 0))
+    assert not list(held_questions([claim], ["db/a"], lambda one: True, 0))
     release(world, tower, other)
     mini.side = 0
     world.start(mini)

@@ -27,6 +27,8 @@ SNAPSHOTS_MAX = 16
 Agent = Annotated[str, Size(1, 16)]
 MoveId = Id16
 Machine = Id16
+Agreed = Annotated[tuple[Annotated[str, Size(0, 32)], ...], Count(64)]
+"""Digests of the questions to which the person has said yes."""
 Commits = Annotated[tuple[CommitId, ...], Count(SNAPSHOTS_MAX)]
 
 
@@ -75,6 +77,7 @@ class Expect:
     yes: bool = False
     yes_executes: bool = False
     login: LoginName = ""
+    agreed: Agreed = ()
 
 
 @dataclass(frozen=True, slots=True)
@@ -83,8 +86,7 @@ class Release:
 
     Attributes:
         name: Name of the terminal of a fork that stays on the source.
-        yes: Send untracked files whatever their number and names.
-        abandon: End the agent although a draft or background work ends with it.
+        yes: Send all untracked files, and end the agent although a draft or background work ends with it.
     """
 
     move: MoveId
@@ -94,7 +96,7 @@ class Release:
     fork: bool = False
     name: Name = ""
     yes: bool = False
-    abandon: bool = False
+    agreed: Agreed = ()
 
 
 @dataclass(frozen=True, slots=True)
@@ -204,12 +206,14 @@ class Failed:
     Attributes:
         family: ``refused``, ``usage``, ``unreachable`` or ``failed``.
         reason: The error's code, or empty.
+        facts: For a question, the hash of what it is about.
     """
 
     family: Annotated[str, Size(1, 16)]
     reason: Annotated[str, Size(0, 32)]
     message: Text
     hint: Text
+    facts: Annotated[str, Size(0, 32)] = ""
 
 
 MOVE_TAGS: dict[int, type] = {

@@ -31,10 +31,14 @@ class Question(Refused):
         message: The facts, which a caller without a person prints with the hint.
         prompt: The sentence that asks.
         about: The facts that an answer is for. Sizes are left out, since they change while the person reads.
+        facts: The hash of ``about`` instead, for a question from another machine.
         is_lasting: The answer is stored for the clone.
+        needs_full_rights: A limited caller may not answer it. That holds for every lasting question.
+        details: Lines that are shown with it.
+        diff: A change that is shown with it.
         paths: The files that it is about.
         pick: What the paths of the choice ``choose`` mean: they alone are sent, or they stay here.
-        has_parts: The choice ``choose`` asks for each of its parts.
+        third_choice: A verb that does not begin with y or n; ``choose`` if there is a ``pick``.
     """
 
     def __init__(
@@ -45,20 +49,29 @@ class Question(Refused):
         reason: str,
         hint: str = "",
         about: Sequence[object] = (),
+        facts: str = "",
         default: str = NO,
         is_lasting: bool = False,
+        needs_full_rights: bool = False,
+        details: Sequence[str] = (),
+        diff: str = "",
         paths: Sequence[replies.SentPath] = (),
         pick: Literal["send", "keep"] | None = None,
-        has_parts: bool = False,
+        third_choice: str = "",
     ) -> None:
         super().__init__(message, reason=reason, hint=hint)
-        self.is_lasting = is_lasting
+        self.needs_full_rights = needs_full_rights or is_lasting
+        self.facts = facts or _digest(about)
+        if pick:
+            third_choice = CHOOSE
         self.question: replies.Question = {
             "id": reason,
             "text": f"{message.rstrip('.')}. {prompt}",
-            "choices": [YES, NO, CHOOSE] if pick or has_parts else [YES, NO],
+            "choices": [YES, NO, third_choice] if third_choice else [YES, NO],
             "default": default,
-            "digest": content_id(json.dumps([reason, *about]).encode(), size=16).hex(),
+            "digest": _digest([reason, self.facts]),
+            "details": list(details),
+            "diff": diff,
             "paths": list(paths),
             "pick": pick,
         }
@@ -66,6 +79,10 @@ class Question(Refused):
     def as_refusal(self) -> Refused:
         """Return the same refusal without the question."""
         return Refused(self.message, reason=self.reason, hint=self.hint)
+
+
+def _digest(values: Sequence[object]) -> str:
+    return content_id(json.dumps(list(values)).encode(), size=16).hex()
 
 
 class Answer(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
@@ -87,7 +104,7 @@ class Answers:
         given: By the digest of their question.
         agreed: Ids of confirmations that count as given, whatever they show.
         is_person: The caller is no agent.
-        is_limited: It is a phone or a token that may not read the files here, and gives no lasting answer.
+        is_limited: It is a phone, a page or a token that lacks some of the command line's rights.
         asks: A person is there, so a question is worth asking although it has a safe answer.
         note: Shows a note to the caller.
     """
@@ -114,9 +131,14 @@ class Answers:
         """True if the lasting questions that have a safe answer are asked."""
         return self.may_store and self.asks
 
+    def stop_at_no(self, message: str) -> None:
+        """Refuse a call that brings any no, since its question may no longer come up."""
+        if any(answer.choice == NO for answer in self.given.values()):
+            raise Refused(message, reason="declined")
+
     def find(self, question: Question) -> Answer | None:
         """Return the answer that the call brings for a question, if it counts."""
-        if not (self.may_store if question.is_lasting else self.is_person):
+        if not (self.may_store if question.needs_full_rights else self.is_person):
             return None
         if question.reason in self.agreed:
             return Answer(YES)
@@ -127,7 +149,7 @@ class Answers:
         """Return the answer; without one, raise the question, or a plain refusal for a caller that may not answer."""
         if answer := self.find(question):
             return answer
-        if self.may_store if question.is_lasting else self.is_person:
+        if self.may_store if question.needs_full_rights else self.is_person:
             raise question
         raise question.as_refusal()
 
@@ -149,6 +171,8 @@ def answers_of(call: Call) -> Answers:
     agreed = call.texts("agreed", count_max=len(CONFIRMATIONS) * 2)
     if not set(agreed) <= set(CONFIRMATIONS):
         raise Usage(f"agreed takes the reasons {', '.join(CONFIRMATIONS)}")
+    if call.flag("yes_executes"):
+        agreed = [*agreed, "runs_later"]
     return Answers(
         given,
         agreed,

@@ -22,6 +22,7 @@ from node.base.operations.call import error_line
 from node.base.peers.asking import open_channel
 from node.base.peers.on_demand import link_s
 from node.base.peers.purposes import Purpose
+from node.base.replies.task import Question
 from node.base.supervisor import explain
 
 DOCUMENT_BYTES_MAX = 16 << 20
@@ -52,6 +53,7 @@ class Error(Struct, frozen=True):
     hint: str = ""
     exit: int = 1
     reason: str = "refused"
+    question: Question | None = None
 
 
 class Document(Struct, frozen=True, omit_defaults=True):
@@ -111,8 +113,12 @@ async def receive_document(channel: Channel) -> Document:
     return parse_document_untrusted(bytes(data))
 
 
-async def receive_reply(channel: Channel, name: str, on_event: OnEvent | None = None) -> Json:
-    """Wait for a result and pass on the events before it; the error of the machine with this name is raised here."""
+async def receive_reply(channel: Channel, name: str, on_event: OnEvent | None = None, *, asks: bool = False) -> Json:
+    """Wait for a result and pass on the events before it; the error of the machine with this name is raised here.
+
+    With ``asks``, the error keeps its question. Pass it only if this machine takes no answer from the same call:
+    the other machine could else win a yes to one of this machine's questions with a text of its own.
+    """
     while (document := await receive_document(channel)).event is not None and on_event is not None:
         await on_event(document.event)
     if document.result is not None:
@@ -121,7 +127,12 @@ async def receive_reply(channel: Channel, name: str, on_event: OnEvent | None = 
         raise Malformed("this is no reply")
     message, hint = f"on {name}: {one_line(error.message, SENTENCE_CHARS)}", one_line(error.hint, SENTENCE_CHARS)
     if error.exit == 5:
-        raise Refused(message, reason=one_line(error.reason, 32), hint=hint)
+        refused = Refused(message, reason=one_line(error.reason, 32), hint=hint)
+        if asks and (question := error.question):
+            text = f"on {name}: {one_line(question['text'], SENTENCE_CHARS * 2)}"
+            choices = ["yes", "no", *filter(str.isalpha, question["choices"][2:3])]
+            refused.question = question | {"text": text, "choices": choices, "default": "no", "pick": None}
+        raise refused
     kinds: dict[int, type[MeshError]] = {2: Usage, 4: _UnreachableFromThere}
     raise kinds.get(error.exit, PeerFault)(message, hint=hint)
 
@@ -159,10 +170,12 @@ async def call_machine(
     operation: str,
     args: Mapping[str, object],
     on_event: OnEvent | None = None,
+    *,
+    asks: bool = False,
 ) -> Json:
-    """Run an operation on another machine, and return its result."""
+    """Run an operation on another machine, and return its result; ``asks`` is as for :func:`receive_reply`."""
     async with open_call(channels, member, purpose, operation, args) as channel:
-        return await receive_reply(channel, member.name, on_event)
+        return await receive_reply(channel, member.name, on_event, asks=asks)
 
 
 async def serve_call(channel: Channel, operation: str, run: Callable[[Json], Awaitable[Json | None]]) -> None:
@@ -182,6 +195,8 @@ async def serve_call(channel: Channel, operation: str, run: Callable[[Json], Awa
     # A name from git need not be UTF-8.
     error.message = os.fsencode(error.message).decode(errors="backslashreplace")
     error.hint = os.fsencode(error.hint).decode(errors="backslashreplace")
+    if error.question:
+        error.question["text"] = os.fsencode(error.question["text"]).decode(errors="backslashreplace")
     await send_document(channel, error_line(error))
 
 

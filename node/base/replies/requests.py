@@ -97,4 +97,5 @@ class ApplyArgs(TypedDict, total=False):
     yes_executes: bool
     ignore_claims: bool
     markers: bool
+    after_run: bool
     seen: str

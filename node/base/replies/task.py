@@ -44,9 +44,11 @@ class Question(TypedDict):
 
     id: Annotated[str, "Its kind, which is also the reason of the refusal."]
     text: Annotated[str, "The whole question."]
-    choices: Annotated[list[str], "`yes`, `no` and perhaps `choose`."]
+    choices: Annotated[list[str], "`yes`, `no` and perhaps `choose` or `fix`."]
     default: Annotated[str, "The choice that Enter gives."]
     digest: Annotated[str, "Names it in an answer. It changes with what the question is about."]
+    details: Annotated[list[str], "Lines to show with it."]
+    diff: Annotated[str, "A change to show with it, or empty."]
     paths: Annotated[list[SentPath], "The files that it is about."]
     pick: Annotated[
         Literal["send", "keep"] | None,

@@ -16,6 +16,7 @@ from node.cli.client import NodeError
 from node.cli.console import Console, counted, shown
 from node.cli.names.resolve import check_known_here, misfit, resolve, run_instead
 from node.cli.names.targets import Target
+from node.cli.questions import ask, call_and_ask
 from node.cli.set_aside import print_losses, print_set_aside
 from node.cli.shared.tasks.left_output import output_lines
 from node.cli.shared.tasks.task_id import add_task_id, task_id
@@ -135,24 +136,18 @@ def _apply(arguments: argparse.Namespace, console: Console) -> int:
     if arguments.branch is not None:
         args["branch"] = arguments.branch
     if arguments.artifact:
-        return _fetch(console, args, arguments.artifact)
-    applied = _apply_changes(console, args, offers_markers=True)
+        return _fetch(console, {**args, "artifacts": arguments.artifact, "asks": console.asks_person()})
+    applied = call_and_ask(console, replies.APPLY, args)
     console.show(applied, _print_applied)
     return 1 if applied.get("conflicts") else 0
 
 
-def _fetch(console: Console, args: Mapping[str, object], patterns: Sequence[str]) -> int:
+def _fetch(console: Console, args: dict[str, object]) -> int:
     """Write artifacts. The files that need a question come last, so that a no costs no second transfer."""
-    asks = console.asks_person()
-    applied = _apply_artifacts(console, {**args, "keep_newer": asks}, patterns)
+    applied: Any = call_and_ask(console, "apply.artifacts", args)
     console.show(applied, _print_artifacts)
-    doubts = []
-    if kept := applied.get("kept"):
-        doubts.append(f"Yours is newer, and was kept: {some_paths(kept)}.")
-    if later := asks and applied.get("newer"):
-        doubts.append(f"Written there after this task, so it may be another run's version: {some_paths(later)}.")
-    if doubts and console.ask(f"{' '.join(doubts)} {'Take it anyway' if later else 'Replace it'}?"):
-        applied = _apply_artifacts(console, {**args, "replace": True}, patterns)
+    while "question" in applied and ask(applied["question"], args, console):
+        applied = call_and_ask(console, "apply.artifacts", args)
         _print_artifacts(console, applied | {"older": []})
     if not applied.get("missing"):
         return 0
@@ -186,18 +181,18 @@ def apply_after_run(console: Console, task: replies.Task, patterns: Sequence[str
     Raises:
         OurFault: An artifact or a change did not arrive; the others were applied.
     """
-    args: replies.ApplyArgs = {"task": task["task"], "yes": console.yes, **folder_argument()}
+    args: replies.ApplyArgs = {"task": task["task"], "yes": console.yes, "after_run": True, **folder_argument()}
     result = task["result"] or {}
     applied: dict[str, Any] = {"changes": None, "artifacts": None}
     words = ["hivemesh", "apply", task["task"][:12]]
     of_artifacts = [*words, *(word for one in patterns for word in ("--artifact", one))]
     try:
         if task["result"] is None or result["files_changed"]:
-            applied["changes"] = _apply_changes(console, args)
+            applied["changes"] = call_and_ask(console, replies.APPLY, args)
             _note_applied(console, applied["changes"])
         if patterns:
             words = of_artifacts
-            applied["artifacts"] = _apply_artifacts(console, {**args, "after_run": True}, patterns)
+            applied["artifacts"] = call_and_ask(console, "apply.artifacts", {**args, "artifacts": list(patterns)})
             if applied["artifacts"]["files"] or not applied["artifacts"]["missing"]:
                 _note_applied(console, applied["artifacts"])
     except NodeError as error:
@@ -236,11 +231,6 @@ def _print_losses(console: Console, found: Mapping[str, Any]) -> None:
     print_losses(console, found, found["files"][:SHOWN_MAX])
 
 
-def _apply_artifacts(console: Console, args: Mapping[str, object], patterns: Sequence[str]) -> Any:
-    args = {**args, "artifacts": list(patterns)}
-    return console.call("apply.artifacts", args, timeout_s=None, on_event=console.show_event)
-
-
 def _print_artifacts(console: Console, found: Any) -> None:
     list_files(console, found)
     print_set_aside(console, found)
@@ -259,32 +249,6 @@ def _warn_of_artifacts(console: Console, found: Mapping[str, Any]) -> None:
     if paths := found.get("foreign"):
         more = f" and {len(paths) - 1} more" if paths[1:] else ""
         console.warn(f"built for another system: {shown(paths[0])}{more}")
-
-
-def _apply_changes(console: Console, args: replies.ApplyArgs, *, offers_markers: bool = False) -> Any:
-    while True:
-        plan: dict[str, Any] = {}
-        try:
-            return console.call(replies.APPLY, args, timeout_s=None, on_event=plan.update)
-        except NodeError as refusal:
-            if refusal.reason == "needs_yes" and _confirm(console, refusal, plan):
-                args["seen"] = plan["tree"]
-            elif refusal.reason == "conflict" and offers_markers and _offer_markers(console, plan):
-                args["markers"] = True
-            else:
-                raise
-
-
-def _offer_markers(console: Console, plan: Mapping[str, Any]) -> bool:
-    if not (plan.get("conflicts") and console.asks_person()):
-        return False
-    _list_plan(console, plan)
-    return console.ask(f"Your edits conflict in {some_paths(plan['conflicts'])}. Apply it with conflict markers?")
-
-
-def _list_plan(console: Console, plan: Mapping[str, Any]) -> None:
-    print_notes(console, plan)
-    list_files(console, plan)
 
 
 def print_notes(console: Console, found: Mapping[str, Any]) -> None:
@@ -315,20 +279,6 @@ def _print_applied(console: Console, found: Any) -> None:
         list_files(console, found)
         _print_losses(console, found)
         _summarize(console, found)
-
-
-def _confirm(console: Console, refusal: NodeError, plan: Mapping[str, Any]) -> bool:
-    """List the changes and ask for a confirmation; False if there is no terminal to ask on.
-
-    Raises:
-        Refused: The user answered no.
-    """
-    if not console.as_json:
-        _list_plan(console, plan)
-    if not console.may_ask():
-        return False
-    console.confirm(f"{shown(refusal.message)} Apply it?", "nothing was changed", reason="needs_yes")
-    return True
 
 
 def list_files(console: Console, plan: Mapping[str, Any]) -> None:

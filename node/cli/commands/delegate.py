@@ -11,7 +11,7 @@ from node.base.agents.registry import names_with, one_of
 from node.base.messages.prompt import PROMPT_BYTES_MAX
 from node.cli.commands.run.command import add_options, start
 from node.cli.console import Console, shown
-from node.cli.tree_questions import add_auto_option
+from node.cli.questions import add_auto_option
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:

@@ -32,11 +32,6 @@ _AFTER_TURN = "after its turn"
 QUEUED_S = 2.0
 """Time between two looks at a message that waits for its session."""
 _WITH_TEXT = ("say", "deny", "rename", "role")
-_MOVE_QUESTIONS = {
-    "untracked": ("untracked", "Send them?"),
-    "unfinished": ("abandon", "Move it anyway?"),
-    "needs_yes": ("merge", "Merge them?"),
-}
 
 
 def _id(row: replies.Session) -> str:
@@ -240,7 +235,7 @@ class Actions(TaskActions, StopActions):
         def move(values: dict[str, str]) -> None:
             self._app.tell(f"moving {entry.name} to {values['node']}")
             args = {"session": entry.session["session"], "node": machine(machines[values["node"]])}
-            self._call("session.move", args, f"moved {entry.name} to {values['node']}", _MOVE_QUESTIONS)
+            self._call("session.move", args, f"moved {entry.name} to {values['node']}")
 
         about = "The agent ends here after its turn, and resumes there with its conversation and its work tree."
         await self._app.ask(
@@ -338,12 +333,7 @@ class Actions(TaskActions, StopActions):
                 "worktree": values["tree"] != "keep",
                 **({"force": True} if values["tree"] == "force" else {}),
             }
-            self._call(
-                "terminal.remove",
-                args,
-                removed,
-                {"uncommitted": ("force", "Remove it, and keep that work under a ref?")},
-            )
+            self._call("terminal.remove", args, removed)
 
         about = (
             "The terminal is ended and forgotten. A work tree that was made for it can go too, "

@@ -12,7 +12,7 @@ from node.base import replies
 from node.cli.client import NodeError
 from node.cli.console import counted, shown
 from node.cli.tui.client import NodeClient, error_text
-from node.cli.tui.dialogs import Confirmation, Dialog, Field, QuestionDialog
+from node.cli.tui.dialogs import Dialog, Field, QuestionDialog
 from node.cli.tui.options import Options
 from node.cli.tui.state import FleetState, Row
 from node.cli.tui.tree import Entry
@@ -23,9 +23,6 @@ _LONG = {"session.move": "moving a session", "terminal.new": "opening a session"
     ("run", "delegate", "say"), "sending a task"
 )
 """Operations that may wait for a turn, a person or a large tree; the first word stands in the bottom line."""
-
-Questions = Mapping[str, tuple[str, str]]
-"""By the reason of a refusal: the argument that confirms it, and the question to the user."""
 
 
 class Host(Protocol):
@@ -115,7 +112,6 @@ class Calls:
         operation: replies.Name[replies.Reply],
         args: Mapping[str, object],
         then: str | Callable[[replies.Reply, int], object],
-        questions: Questions | None = None,
         form: tuple[str, Mapping[str, str]] | None = None,
     ) -> None:
         """Call an operation in the background; ``then`` is told at its end, or is called with its result and the app's
@@ -124,18 +120,17 @@ class Calls:
         app, inputs = self._app, self._app.inputs
 
         async def work() -> None:
-            plan: Row = {}
             try:
-                result = await self._exchange(str(operation), args, plan)
+                result = await self._exchange(str(operation), args)
             except (MeshError, OSError) as error:
                 if form:
                     self._failed[form[0]] = form[1]
-                asked = _question(error, args, plan, questions or {}) if isinstance(error, NodeError) else None
+                question = error.question if isinstance(error, NodeError) else None
                 # A question must not appear under the fingers of someone who has gone on typing.
-                if asked and app.inputs == inputs:
-                    dialog, added = asked
+                if question and app.inputs == inputs:
                     await app.ask(
-                        dialog, lambda answer: self._call(operation, {**args, **added(answer)}, then, questions, form)
+                        QuestionDialog(question),
+                        lambda answer: self._call(operation, with_answer(args, question, answer), then, form),
                     )
                 else:
                     app.tell(error_text(error), error=True)
@@ -146,16 +141,14 @@ class Calls:
 
         app.start(work)
 
-    async def _exchange(self, operation: str, args: Mapping[str, object], plan: Row) -> Any:
+    async def _exchange(self, operation: str, args: Mapping[str, object]) -> Any:
         under_way = self._state.under_way if operation in _LONG else []
         under_way.append(words := _LONG.get(operation, operation))
         notes: list[str] = []
         try:
             async with self._app.client.open(operation, args) as exchange:
                 async for event, _ in exchange.events():
-                    if event.get("kind") == "plan":
-                        plan.update(event)
-                    elif note := _note(event):
+                    if note := _note(event):
                         notes.append(note)
                         self._app.tell("; ".join(notes[-2:]))
             return exchange.result
@@ -170,19 +163,6 @@ def _note(event: Row) -> str:
     return str(event.get("text")) if event.get("kind") in ("note", "warning") else ""
 
 
-def _question(
-    refusal: NodeError, args: Mapping[str, object], plan: Row, questions: Questions
-) -> tuple[Dialog, Callable[[object], Row]] | None:
-    """Return the dialog for a refusal, and a function from its answer to further arguments; None if none mends it."""
-    text = str(refusal).rstrip(".")
-    if refusal.question:
-        given: Any = args.get("answers", {})
-        digest = refusal.question["digest"]
-        return QuestionDialog(refusal.question), lambda answer: {"answers": given | {digest: answer}}
-    name, question = questions.get(refusal.reason, ("", ""))
-    # A yes to a merge holds only for the changes that were shown.
-    value = plan.get("tree") if name == "seen" else True
-    if not name or args.get(name) == value or (name == "markers" and not plan.get("conflicts")):
-        return None
-    files = some([f"{one['change']} {one['path']}" for one in plan["files"]]) if name == "seen" else ""
-    return Confirmation("Confirm", f"{text}. {question}" + f"\n\n{files}" * bool(files)), lambda _: {name: value}
+def with_answer(args: Mapping[str, Any], question: replies.Question, answer: object) -> Row:
+    """Add the answer to a question to the arguments of a call."""
+    return {**args, "answers": args.get("answers", {}) | {question["digest"]: answer}}

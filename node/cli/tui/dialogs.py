@@ -360,6 +360,12 @@ class Form(Dialog):
             self._at.press("right" if self._at.choices else "end")
 
 
+def question_lines(question: replies.Question) -> list[str]:
+    """List all that a question shows."""
+    shown = [*question["details"], *question["diff"].splitlines()]
+    return [question["text"], "", *shown] if shown else [question["text"]]
+
+
 class QuestionDialog(Dialog):
     """Takes a choice's first letter, or Enter for the default, as the command line does. Its result is an answer."""
 
@@ -377,7 +383,7 @@ class QuestionDialog(Dialog):
     def lines(self, columns: int) -> list[Line]:
         """Show the question in full, or the page of its paths that has the cursor."""
         if self._going is None:
-            return folded_lines(self._question["text"], columns)
+            return [line for text in question_lines(self._question) for line in folded_lines(text, columns)]
         lines: list[Line] = []
         height, top = max(1, self.app.size.height - 2), 0
         for at, text in enumerate(sent_lines(self._question["paths"])):

@@ -21,13 +21,6 @@ from node.cli.tui.tree import Entry
 PROMPT_ROWS = 8
 ANY, LAST_USED = "any", "last used"
 _SHELL_SYNTAX = re.compile(r"[|&;<>()$`*?~\[\n]|^\w+=")
-_APPLY_QUESTIONS = {
-    "needs_yes": ("seen", "Go on?"),
-    "conflict": ("markers", "Apply it with conflict markers?"),
-    "runs_later": ("yes_executes", "Have you checked them, and want them changed?"),
-    "claimed": ("ignore_claims", "Change it all the same?"),
-    "stale_token": ("ignore_claims", "Apply it all the same?"),
-}
 
 
 def command_words(text: str) -> list[str]:
@@ -162,7 +155,7 @@ class TaskActions(Calls):
 
         def send(target: str) -> None:
             args: replies.ApplyArgs = {"task": target, "undo": undo, "cwd": self._app.folder}
-            self._call("apply", args, lambda found, _: self._app.start(partial(done, found)), _APPLY_QUESTIONS)
+            self._call("apply", args, lambda found, _: self._app.start(partial(done, found)))
 
         def send_for(task: replies.Task, _: int) -> None:
             outcome = task.get("outcome")

@@ -20,6 +20,7 @@ import trio
 from mesh.base.errors import Refused
 from node.base.git.command import GitFailed, last_line
 from node.base.git.repository import Repository, find_repository
+from node.base.operations.questions import NO_ANSWERS, Answers
 from node.jobs.branch.base import named
 from node.jobs.branch.branch import JobBranch
 from node.jobs.branch.checkout import Checkout
@@ -33,7 +34,7 @@ from node.tasks.apply.commits import Commits, Delivery, Trees, staged_tree, upda
 from node.tasks.apply.ignored_at_home import move_away_hint, save_endangered
 from node.tasks.apply.merge import TreeMerge
 from node.tasks.apply.objects import Change, Objects, Signature, open_scratch
-from node.tasks.apply.plan import MergePlan, runs_later
+from node.tasks.apply.plan import MergePlan, runs_later, runs_later_question
 from node.tasks.state.ref_store import change_refs
 
 PathCheck = Callable[[Sequence[str]], Awaitable[None]]
@@ -97,8 +98,8 @@ async def accept(
     *,
     into: str = "",
     tip: str = "",
-    yes_executes: bool = False,
     agreed: Collection[str] = (),
+    answers: Answers = NO_ANSWERS,
     check: PathCheck | None = None,
     checked: Update | None = None,
     original: str = "",
@@ -112,8 +113,8 @@ async def accept(
         title: The first line of the merge's message.
         into: The branch, which is made if it does not exist; by default the one on which the job started.
         tip: The start of the id of the commit at which the branch must be, or empty.
-        yes_executes: The user agrees although programs run changed files later.
-        agreed: Files for which the user has agreed to that before.
+        agreed: Files that programs run later, and to whose change the user has agreed before.
+        answers: Those of the call.
         check: Gets the files that will change, and raises if they must not.
         checked: The merge that has passed the job's check; the branch must not have moved since.
         original: The end of the job's branch before its updates. Those commits are merged in place of the rebased
@@ -128,10 +129,8 @@ async def accept(
 
     If cancelled: the change is completed all the same, or did not start.
     """
-    async with _opened(job_branch, end, agreed) as session:
-        return await session.accept(
-            title, into, tip, check, checked, original, yes_executes=yes_executes, is_dry_run=is_dry_run
-        )
+    async with _opened(job_branch, end, agreed, answers) as session:
+        return await session.accept(title, into, tip, check, checked, original, is_dry_run=is_dry_run)
 
 
 async def apply(
@@ -140,8 +139,8 @@ async def apply(
     cwd: Path | None,
     agree: Callable[[str, MergePlan], Awaitable[None]],
     *,
-    yes_executes: bool = False,
     agreed: Collection[str] = (),
+    answers: Answers = NO_ANSWERS,
 ) -> tuple[str, MergePlan, Written]:
     """Put the changes of a job's branch into a work tree, without a commit.
 
@@ -150,18 +149,20 @@ async def apply(
         end: Its last commit.
         cwd: The user's folder; its work tree is taken if it belongs to the job's repository.
         agree: Gets the work tree and the plan, and raises if that must not be carried out.
-        yes_executes: As for :func:`accept`.
         agreed: As for :func:`accept`.
+        answers: As for :func:`accept`.
 
     Raises:
         Refused, OurFault: As for :func:`accept`.
     """
-    async with _opened(job_branch, end, agreed) as session:
-        return await session.apply(cwd, agree, yes_executes=yes_executes)
+    async with _opened(job_branch, end, agreed, answers) as session:
+        return await session.apply(cwd, agree)
 
 
 @asynccontextmanager
-async def _opened(job_branch: JobBranch, end: str, agreed: Collection[str]) -> AsyncIterator[_Session]:
+async def _opened(
+    job_branch: JobBranch, end: str, agreed: Collection[str], answers: Answers
+) -> AsyncIterator[_Session]:
     with explaining_faults():
         async with job_branch.open_objects() as objects, open_scratch(job_branch.context) as scratch:
             repository = await find_repository(job_branch.context.own_git, Path(job_branch.base.top))
@@ -172,7 +173,8 @@ async def _opened(job_branch: JobBranch, end: str, agreed: Collection[str]) -> A
                 raise Refused(
                     found, reason="no_repository", hint="run the command in the directory to which it was moved"
                 )
-            yield _Session(job_branch, repository, objects, scratch, await job_branch.commits(objects, end), agreed)
+            order = await job_branch.commits(objects, end)
+            yield _Session(job_branch, repository, objects, scratch, order, agreed, answers)
 
 
 @contextmanager
@@ -200,8 +202,10 @@ class _Session:
         scratch: Path,
         order: tuple[str, ...],
         agreed: Collection[str],
+        answers: Answers,
     ) -> None:
         self._agreed = agreed
+        self._answers = answers
         self._job_branch = job_branch
         self._git = job_branch.context.own_git
         self._repository = repository
@@ -212,14 +216,14 @@ class _Session:
         self._job = job_branch.job[:12]
 
     async def apply(
-        self, cwd: Path | None, agree: Callable[[str, MergePlan], Awaitable[None]], *, yes_executes: bool = False
+        self, cwd: Path | None, agree: Callable[[str, MergePlan], Awaitable[None]]
     ) -> tuple[str, MergePlan, Written]:
         here = await find_repository(self._git, cwd) if cwd else None
         repository = here if here is not None and here.objects == self._repository.objects else self._repository
         checkout = Checkout(self._job_branch, repository, self._scratch)
         change = await checkout.plan(await self._since(repository.head or ""), self._end, self._order)
         await self._refuse_conflicts(list(map(os.fsdecode, change.plan.conflicts)), "your work tree", repository)
-        await self._runs_later(repository, [os.fsdecode(one.path) for one in change.plan.changes], yes_executes)
+        await self._runs_later(repository, [os.fsdecode(one.path) for one in change.plan.changes])
         await agree(str(repository.top), change.plan)
         with trio.CancelScope(shield=True):
             written = await checkout.write(change, self._end, f"job apply {self._job}")
@@ -234,7 +238,6 @@ class _Session:
         checked: Update | None,
         original: str,
         *,
-        yes_executes: bool,
         is_dry_run: bool,
     ) -> Accepted:
         target = await self._target(into, tip, checked)
@@ -256,7 +259,7 @@ class _Session:
             *(one.path for one in files),
             *(os.fsdecode(one.path) for one in (change.plan.changes if change else ())),
         ]
-        later = await self._runs_later(repository, paths, yes_executes)
+        later = await self._runs_later(repository, paths)
         if check is not None:
             await check(paths)
         if is_dry_run:
@@ -374,20 +377,16 @@ class _Session:
             hint = await move_away_hint(self._git, self._repository, target.tip) or hint
         raise Refused(message, reason="uncommitted", hint=hint)
 
-    async def _runs_later(self, repository: Repository, paths: list[str], is_agreed: bool) -> list[str]:
+    async def _runs_later(self, repository: Repository, paths: list[str]) -> list[str]:
         known = await TreeMerge(
             self._git, self._job_branch.context.isolated_git, self._scratch, repository
         ).find_run_later()
         later = sorted({path for path in paths if runs_later(os.fsencode(path), known)})
         hooks = tuple(f"{one.casefold()}/" for one in known)
         unagreed = [path for path in later if path not in self._agreed or f"{path.casefold()}/".startswith(hooks)]
-        if unagreed and not is_agreed:
-            hint = f"check these files first (hivemesh job diff {self._job}), then add --yes-executes"
-            raise Refused(
-                f"the job changes files that programs run later without asking: {named(unagreed, 50)}",
-                reason="runs_later",
-                hint=hint,
-            )
+        if unagreed:
+            message = f"the job changes files that programs run later without asking: {named(unagreed, 50)}"
+            self._answers.confirm(runs_later_question(message, f"hivemesh job diff {self._job}", self._end, *unagreed))
         return later
 
     async def _move(self, target: Target, repository: Repository, commit: str) -> None:

@@ -38,7 +38,7 @@ class Chain:
     clashing: Task | None = None
     later: Task | None = None
 
-    def json(self) -> dict[str, object]:
+    def json(self) -> dict[str, list[str]]:
         """Convert it to the fields that scripts rely on."""
         notes = []
         if len(self.tasks) > 1:

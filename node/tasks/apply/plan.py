@@ -4,16 +4,19 @@ from __future__ import annotations
 
 import os
 import re
-from collections.abc import Iterable
+from collections.abc import Iterable, Sequence
 from dataclasses import dataclass
 from fnmatch import translate
 
 from mesh.base.errors import Refused
 from mesh.base.printable import escaped_exactly, first_few
 from node.base.agents.registry import all_agents
+from node.base.operations.questions import NO_ANSWERS, Answers, Question
 
 NAMED_MAX = 8
 """Number of files that a refusal of `apply` names; further ones are only counted."""
+LISTED_MAX = 20
+"""The same for the list of changes that comes with a question."""
 
 RUNS_LATER = (
     # Git hooks and files that git reads.
@@ -168,6 +171,13 @@ class MergePlan:
         """True if it merges both sides' changes of a file."""
         return self.merged and bool(self.changes) and not self.is_disjoint
 
+    def list_changes(self) -> list[str]:
+        """Format the first changes as lines, and count the others."""
+        lines = [f"{change.letter} {escaped_exactly(os.fsdecode(change.path))}" for change in self.changes[:LISTED_MAX]]
+        if len(self.changes) > LISTED_MAX:
+            lines.append(f"and {len(self.changes) - LISTED_MAX} more")
+        return lines
+
     def json(self) -> dict[str, object]:
         """Convert the plan to the JSON object that scripts rely on (docs/reference/json.md)."""
         return {
@@ -197,46 +207,61 @@ def runs_later(path: bytes, known: Iterable[str] = ()) -> bool:
 def check_plan(
     plan: MergePlan,
     task: str,
+    answers: Answers = NO_ANSWERS,
     *,
+    notes: Sequence[str] = (),
     undo: bool = False,
     yes: bool = False,
-    yes_executes: bool = False,
-    markers: bool = False,
+    markers: bool | None = None,
 ) -> None:
-    """Refuse a plan that has conflicts or needs the user's consent.
+    """Refuse a plan that has conflicts, and ask for the consent that it needs.
 
     Args:
         plan: Planned changes.
         task: Id of the task, for hints.
+        answers: Those of the call.
+        notes: Sentences that are shown with a question about the merge.
         undo: Whether the plan undoes an applied result.
         yes: The user agrees although a file was also changed here since it was sent.
-        yes_executes: The user agrees although a program runs changed files later.
-        markers: The user agrees to a merge, even with conflict markers.
+        markers: The user agrees to a merge, even with conflict markers; None if these are not offered.
 
     Raises:
         Refused: Reason ``conflict``, ``runs_later`` or ``needs_yes``.
     """
+    verb = "Undo" if undo else "Apply"
     if plan.conflicts or (plan.marked and not markers):
-        raise Refused(
+        message = (
             f"{'undoing the changes' if undo else 'the result'} conflicts with your work tree in "
-            f"{name_some(plan.conflicts or plan.marked)}; nothing was changed",
-            reason="conflict",
-            hint="move or edit these files, then run the command again"
-            if plan.conflicts
-            else f"to write conflict markers: hivemesh apply {task[:12]} --markers",
+            f"{name_some(plan.conflicts or plan.marked)}; nothing was changed"
         )
-    if plan.later and not yes_executes:
-        raise Refused(
-            f"the result changes files that programs run later without asking: {name_some(plan.later)}",
-            reason="runs_later",
-            hint=f"check these files first (hivemesh diff {task[:12]}), then add --yes-executes",
-        )
-    if plan.needs_yes and not (yes or markers):
-        raise Refused(
-            "your work tree was changed since it was sent; both sides' changes can be merged without a conflict.",
-            reason="needs_yes",
-            hint="add --yes to merge them",
-        )
+        if plan.conflicts:
+            raise Refused(message, reason="conflict", hint="move or edit these files, then run the command again")
+        hint = f"to write conflict markers: hivemesh apply {task[:12]} --markers"
+        prompt = f"{verb} it with conflict markers?"
+        details = [*notes, *plan.list_changes()]
+        question = Question(message, prompt, reason="conflict", hint=hint, about=[plan.after], details=details)
+        (NO_ANSWERS if markers is None else answers).confirm(question)
+    if plan.later:
+        message = f"the result changes files that programs run later without asking: {name_some(plan.later)}"
+        answers.confirm(runs_later_question(message, f"hivemesh diff {task[:12]}", plan.after))
+    # The yes to conflict markers was one to the merge too.
+    if plan.needs_yes and not (yes or markers or plan.marked):
+        answers.confirm(merge_question(plan, "it was sent", verb, notes))
+
+
+def runs_later_question(message: str, diff_command: str, *about: str) -> Question:
+    """Ask about changed files that programs run later."""
+    prompt = "Have you checked them, and want them changed?"
+    hint = f"check these files first ({diff_command}), then add --yes-executes"
+    return Question(message, prompt, reason="runs_later", hint=hint, about=about)
+
+
+def merge_question(plan: MergePlan, since: str, verb: str = "Apply", notes: Sequence[str] = ()) -> Question:
+    """Ask about a merge with the edits that the user has made ``since`` some event."""
+    message = f"your work tree was changed since {since}; both sides' changes can be merged without a conflict."
+    details = [*notes, *plan.list_changes()]
+    hint = "add --yes to merge them"
+    return Question(message, f"{verb} it?", reason="needs_yes", hint=hint, about=[plan.after], details=details)
 
 
 def name_some(paths: tuple[bytes, ...]) -> str:

@@ -16,7 +16,7 @@ from node.base.features import Node
 from node.base.messages.move import Arrived, Done, Expect, Locate, Location, Release
 from node.base.operations.best_row import best_row
 from node.base.operations.call import Call
-from node.base.operations.questions import answers_of
+from node.base.operations.questions import YES, Question, answers_of
 from node.sessions.feature import FLEET
 from node.tasks.requester.files.recipients import require_recipient
 from node.tasks.state.terminal_spec import check_name
@@ -27,6 +27,7 @@ from node.terminals.terminal import PREFIX_CHARS_MIN, NoSuchTerminal, matching
 
 CHECKOUT_S = 1_800.0
 """Seconds for one git command that checks an arriving tree out."""
+_STAYS = "the session stays where it is"
 
 
 @dataclass(frozen=True, slots=True)
@@ -73,18 +74,15 @@ class MoveHandlers:
         )
         if name:
             check_name(name)
+        answers, yes = answers_of(call), call.flag("yes")
         if source == context.me:
-            await require_recipient(context.tasks, target, None, answers_of(call))
+            await require_recipient(context.tasks, target, None, answers)
+        answers.stop_at_no(_STAYS)
+        agreed = tuple(digest for digest, answer in answers.given.items() if answer.choice == YES)
         if target != source:
-            await self.moves.ask(
-                target,
-                Expect(move, *key, source, fork, name, call.flag("merge"), call.flag("yes_executes"), place.login),
-                Done,
-                tell,
-            )
-        arrived = await self.moves.ask(
-            source, Release(move, *key, target, fork, name, call.flag("untracked"), call.flag("abandon")), Arrived, tell
-        )
+            expect = Expect(move, *key, source, fork, name, yes, call.flag("yes_executes"), place.login, agreed)
+            await self.moves.ask(target, expect, Done, tell)
+        arrived = await self.moves.ask(source, Release(move, *key, target, fork, name, yes, agreed), Arrived, tell)
         if not arrived.terminal:
             hint = f"hivemesh terminal new {context.name(target)} --resume {arrived.session}"
             raise MeshError(
@@ -155,16 +153,18 @@ class MoveHandlers:
         here, other, key = context.name(context.me), context.name(place.holder), (place.agent, place.session)
         if place.holder == context.me:
             raise Usage(f"the session is already on {here}", hint=f"hivemesh terminal new --resume {place.session}")
-        if not call.flag("sure"):
-            message = (
+        answers = answers_of(call)
+        answers.stop_at_no(_STAYS)
+        if not call.flag("yes"):
+            question = Question(
                 f"{other} may have gone on with this session; what it did there stays there, "
-                "and it stops when it hears of this."
-            )
-            raise Refused(
-                message,
+                "and it stops when it hears of this.",
+                "Continue here?",
                 reason="needs_yes",
                 hint=f"to get its work too: hivemesh session move {place.session[:13]} {here}; else add --yes",
+                about=[place.session, other],
             )
+            answers.confirm(question)
         record = await self.moves.claim(key)
         found = {"terminal": None, "node": base32(context.me), "name": here, "title": None}
         return {

@@ -36,6 +36,7 @@ from node.tasks.worker.tree_refs import create_tree_refs
 from node.terminals.checkouts.copied_from import record_source
 from node.terminals.move.context import MoveContext, Tell
 from node.terminals.move.records import Record
+from node.terminals.move.remote import agreed_answers, refusal
 from node.terminals.move.snapshots import extended, keep, list_kept
 
 HEAD_LISTED_BYTES_MAX = 256 << 20
@@ -293,9 +294,10 @@ class TreeReceiver:
         return sentences
 
     def _check_consent(self, plan: MergePlan, base: Base, commit: str, *, is_own_copy: bool) -> None:
+        # A checkout that a move has made got all its files without this question.
+        reasons = ["runs_later"] if self.expect.yes_executes or is_own_copy else []
         try:
-            # A checkout that a move has made got all its files without this question.
-            check_plan(plan, "", yes=self.expect.yes, yes_executes=self.expect.yes_executes or is_own_copy)
+            check_plan(plan, "", agreed_answers(self.expect.agreed, reasons), yes=self.expect.yes)
         except Refused as refused:
             top, old = base.repository.top, base.commit[:12]
             hints = {
@@ -305,7 +307,7 @@ class TreeReceiver:
             message = refused.message.replace("the result", "the session's tree").replace(
                 "it was sent", "the session left it"
             )
-            raise Refused(message, reason=refused.reason, hint=hints.get(refused.reason, refused.hint)) from None
+            raise refusal(message, refused.reason, hints.get(refused.reason, refused.hint), refused.facts) from None
 
     async def _can_follow(self, tree: Tree, base: Base, plan: MergePlan) -> bool:
         """Tell whether HEAD can be set without losing anything that was done here since the session left."""

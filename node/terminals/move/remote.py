@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import AsyncIterator
+from collections.abc import AsyncIterator, Sequence
 from contextlib import asynccontextmanager
 from dataclasses import dataclass
 from typing import TypeVar
@@ -15,6 +15,7 @@ from mesh.base.names import NodeId
 from mesh.base.ports import CHANNEL_MESSAGE_BYTES_MAX, Channel
 from node.base.agents.transcript import fit
 from node.base.messages.move import MOVE_MESSAGES, TEXT_BYTES_MAX, Failed, Note
+from node.base.operations.questions import YES, Answer, Answers, Question
 from node.base.peers.asking import why_missing
 from node.base.peers.channels import closing
 from node.base.peers.purposes import PURPOSE_MOVE
@@ -26,8 +27,22 @@ WORK_S = 1_800.0
 """Seconds that it has to pack or store a session; then the move fails."""
 _PLACE = "on "
 _FAMILIES: dict[str, type[MeshError]] = {"refused": Refused, "usage": Usage, "unreachable": Unreachable}
+PROMPTS = {"untracked": "Send them?", "unfinished": "Move it anyway?", "needs_yes": "Merge them?"}
+"""The questions of a move. Only their facts travel, so that the source cannot reword the target's question."""
 
 Reply = TypeVar("Reply")
+
+
+def agreed_answers(digests: Sequence[str], reasons: Sequence[str] = ()) -> Answers:
+    """Return the answers that came with an order. They count for this move alone."""
+    return Answers(dict.fromkeys(digests, Answer(YES)), reasons, is_person=True, is_limited=True)
+
+
+def refusal(message: str, reason: str, hint: str, facts: str) -> Refused:
+    """Return a refusal in the words of a move; with ``facts``, it may be a question."""
+    if facts and reason in PROMPTS:
+        return Question(message, PROMPTS[reason], reason=reason, hint=hint, facts=facts)
+    return Refused(message, reason=reason, hint=hint)
 
 
 def failure(error: MeshError, machine: str) -> Failed:
@@ -35,10 +50,12 @@ def failure(error: MeshError, machine: str) -> Failed:
     family = next((name for name, kind in _FAMILIES.items() if isinstance(error, kind)), "failed")
     placed = family == "unreachable" or error.message.startswith(_PLACE) or f" {machine};" in error.message
     message = error.message if placed else f"{_PLACE}{machine}: {error.message}"
-    return Failed(family, error.reason[:32], fit(message, TEXT_BYTES_MAX), fit(error.hint, TEXT_BYTES_MAX))
+    return Failed(family, error.reason[:32], fit(message, TEXT_BYTES_MAX), fit(error.hint, TEXT_BYTES_MAX), error.facts)
 
 
 def _error(failed: Failed) -> MeshError:
+    if failed.facts:
+        return refusal(failed.message, failed.reason, failed.hint, failed.facts)
     return _FAMILIES.get(failed.family, MeshError)(failed.message, hint=failed.hint, reason=failed.reason)
 
 

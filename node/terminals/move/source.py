@@ -25,6 +25,7 @@ from node.base.git.tree_refs import stored_tree_refs
 from node.base.messages.move import Arrived, Done, Marked, Offer, Part, Release, Tree, Want
 from node.base.messages.terminals import NAME_BYTES_MAX, SHELL, TerminalSpec
 from node.base.messages.transfer import PACK_CHUNK_BYTES_MAX, PackChunk
+from node.base.operations.questions import Question
 from node.base.projects.work_tree import WorkTree
 from node.sessions.status.summary import SessionBody
 from node.sessions.transcripts import store
@@ -42,7 +43,7 @@ from node.terminals.host.drafts_and_background import find_unfinished
 from node.terminals.move import state
 from node.terminals.move.context import MoveContext, Tell, on_disk, open_scratch, sandboxed
 from node.terminals.move.records import Key, Record
-from node.terminals.move.remote import REPLY_S, WORK_S, Exchange, open_exchange
+from node.terminals.move.remote import PROMPTS, REPLY_S, WORK_S, Exchange, agreed_answers, open_exchange, refusal
 from node.terminals.move.session_files import may_travel, written_and_unsent
 from node.terminals.move.snapshots import extended, keep, list_travelled
 from node.terminals.terminal import Terminal
@@ -241,7 +242,8 @@ class Source:
 
         target = member_or_me(tasks, NodeId(order.target))
         logs = set(filter(is_log, travelled))
-        consent = FileConsent(tasks, repository, [target], yes=order.yes, named=logs, find_denied=denied)
+        answers = agreed_answers(order.agreed)
+        consent = FileConsent(tasks, repository, [target], answers, yes=order.yes, named=logs, find_denied=denied)
         take = partial(take_snapshot, tasks.own_git, repository, scratch / "sent")
         try:
             return await agreed_snapshot(consent, scratch / "sent", take)
@@ -327,12 +329,11 @@ class Source:
         ] * context.has_message(*key)
         if self._awaited(key) is not None:
             return False
-        if found and not order.abandon:
-            raise Refused(
-                f"the session would lose {', '.join(found)}",
-                reason="unfinished",
-                hint="finish that first, or give it up with --yes",
-            )
+        if found and not order.yes:
+            message = f"the session would lose {', '.join(found)}"
+            hint = "finish that first, or give it up with --yes"
+            question = Question(message, PROMPTS["unfinished"], reason="unfinished", hint=hint, about=found)
+            agreed_answers(order.agreed).confirm(question)
         await context.host.kill(terminal.id)
         if found:
             await tell(f"given up with the agent: {', '.join(found)}")
@@ -489,7 +490,7 @@ def _is_unchanged(files: dict[str, Path], before: Stamp) -> bool:
 def _reworded(refused: Refused) -> Refused:
     """Take the advice that only fits ``run`` out of a refusal."""
     message, hint = (text.replace(NO_TREE, "").rstrip(",; ") for text in (refused.message, refused.hint))
-    return Refused(message, reason=refused.reason, hint=hint)
+    return refusal(message, refused.reason, hint, refused.facts)
 
 
 def _notes(snapshot: Snapshot | None, record: Record) -> list[str]:

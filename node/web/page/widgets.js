@@ -52,8 +52,8 @@ export const listRow = (look, key, href, chosen, ...cells) =>
   h("li", { key }, h(`a.row.${look}`, { href, "data-row": true, "aria-current": chosen && "true" }, cells));
 
 /** A question of the node, with a button for the yes that is inert at first. */
-export const confirmation = (name, text, label, agree, other) =>
-  h("div.parts", problem({ message: text }), h("div.tools", armedButton(name, label, agree), other));
+export const confirmation = (name, text, label, agree) =>
+  h("div.parts", problem({ message: text }), h("div.tools", armedButton(name, label, agree)));
 
 /** The lines of a small diff in their colours; the first names the file. */
 export function diffLines(text, paint = (line, marked) => marked) {

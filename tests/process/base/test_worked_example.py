@@ -1,4 +1,4 @@
-"""The example "Add a fleet-wide command" of ``docs/internals/extending.md`` works as it is printed."""
+"""The examples of ``docs/internals/extending.md`` work as they are printed."""
 
 from __future__ import annotations
 
@@ -28,7 +28,7 @@ def test_nine_files_make_a_command_that_asks_all_machines_and_names_the_missing(
     copy = tmp_path / "copy"
     for package in ("mesh", "node", "hive", "query"):
         shutil.copytree(ROOT / package, copy / package, ignore=shutil.ignore_patterns("*.pyc.*"))
-    assert len(apply_example(copy)) == 9
+    assert len(apply_example(copy) - {"node/tasks/result_handlers.py"}) == 9
     with open_network(tmp_path) as network:
         laptop, mini = network.node("laptop"), network.node("mini")
         for node in (laptop, mini):

@@ -79,7 +79,7 @@ def by_job(laptop: Machine, mini: Machine, top: Path) -> None:
 
 def by_move(laptop: Machine, mini: Machine, top: Path) -> None:
     session = ended_session(laptop, top)
-    there = Path(move(laptop, session, node="mini", untracked=True)["folder"])
+    there = Path(move(laptop, session, node="mini", yes=True)["folder"])
     shell(mini.node, there, f"{work('move')}; git add -A; git commit -qam everything")
     committed = git(mini.node, there, "diff", "--name-only", "HEAD^", "HEAD").split()
     head = git(laptop.node, top, "rev-parse", "HEAD")

@@ -110,7 +110,13 @@ def test_terminals_move_through_three_machines_and_home_by_a_merge(fleet: list[M
     (top / "src/cart.py").write_text("a = 1\n\n\n\nb = 2\n")
     before, head = files_of(top), git(laptop.node, top, "rev-parse", "HEAD")
     assert refusal(laptop, session, back=True).reason == "runs_later"
-    assert refusal(laptop, session, back=True, yes_executes=True).reason == "needs_yes"
+    merge = refusal(laptop, session, back=True, yes_executes=True)
+    assert (merge.reason, merge.question["text"][-11:]) == ("needs_yes", "Merge them?")
+    agreed = {merge.question["digest"]: {"choice": "yes"}}
+    assert refusal(laptop, session, back=True, answers=agreed).reason == "runs_later"
+    (top / "src/cart.py").write_text("a = 1\n\n\n\nb = 3\n")
+    assert refusal(laptop, session, back=True, yes_executes=True, answers=agreed).reason == "needs_yes"
+    (top / "src/cart.py").write_text("a = 1\n\n\n\nb = 2\n")
     assert (files_of(top), words_of(laptop, session), box.state("claude", session)) == (
         before,
         ["the first words"],
@@ -211,7 +217,7 @@ def test_terminals_move_back_with_a_conflict_changes_nothing_and_its_hint_works(
     there = Path(move(laptop, session, node="mini")["folder"])
     (there / "a.txt").write_text("theirs\n")
     (top / "a.txt").write_text("ours\n")
-    refused = refusal(laptop, session, back=True, merge=True)
+    refused = refusal(laptop, session, back=True, yes=True)
     assert (refused.reason, (top / "a.txt").read_text()) == ("conflict", "ours\n")
     git(laptop.node, top, *refused.hint.partition("run: git ")[2].replace("FILE", "a.txt").split())
     move(laptop, session, back=True)

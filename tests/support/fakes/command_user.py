@@ -19,6 +19,7 @@ from mesh.base.errors import NOT_FOUND, MeshError
 from node.base.home.lock import make_home
 from node.base.home.paths import find_home
 from node.base.operations import caller
+from node.base.operations.questions import Question
 from node.cli import client
 from node.cli.commands import parse_words
 from node.cli.console import Console
@@ -30,6 +31,11 @@ HOSTILE = "\x1b[2J\x1b]52;c;eA==\x07"
 
 def refusal(reason: str, question: object = None) -> client.NodeError:
     return client.NodeError("refused", kind="refused", hint="", exit_code=5, reason=reason, question=question)
+
+
+def asking(reason: str, **more: Any) -> client.NodeError:
+    """A refusal with a question, whose digest is ``d1``."""
+    return refusal(reason, Question("refused", "Go on?", reason=reason, **more).question | {"digest": "d1"})
 
 
 def unknown() -> client.NodeError:

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import os
 import subprocess
-from collections.abc import AsyncIterator, Iterator
+from collections.abc import AsyncIterator, Awaitable, Iterator
 from contextlib import asynccontextmanager, contextmanager, nullcontext
 from dataclasses import replace
 from pathlib import Path
@@ -20,6 +20,7 @@ from mesh.base.ports import Incoming
 from node.base.messages.tasks import TaskSpec
 from node.base.operations.call import Call
 from node.base.operations.caller import CallingAgent, ProcessKey
+from node.base.operations.questions import Question
 from node.tasks import service
 from node.tasks.handlers import TaskHandlers
 from node.tasks.progress import ProgressReporter
@@ -110,3 +111,11 @@ def commit(top: Path, parent: str, files: dict[str, str | None]) -> str:
     return subprocess.run(
         words, cwd=top, env=ENVIRON, input=feed, capture_output=True, text=True, check=True
     ).stdout.strip()
+
+
+async def answer_to(asking: Awaitable[object], reason: str, choice: str = "yes") -> dict[str, dict[str, str]]:
+    """Return the ``answers`` for the question that a call ends with."""
+    with pytest.raises(Question) as asked:
+        await asking
+    assert asked.value.reason == reason
+    return {asked.value.question["digest"]: {"choice": choice}}

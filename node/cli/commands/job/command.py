@@ -12,7 +12,7 @@ from node.cli.amounts import typed_usd
 from node.cli.commands.job.text import shown_state
 from node.cli.console import Console, shown
 from node.cli.lists import Listing, fields
-from node.cli.tree_questions import add_auto_option
+from node.cli.questions import add_auto_option
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:

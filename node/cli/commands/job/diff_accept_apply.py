@@ -2,19 +2,17 @@
 
 from __future__ import annotations
 
-from mesh.base.errors import Refused
 from node.base import replies
-from node.cli.client import NodeError
 from node.cli.commands.apply import SHOWN_MAX, folder_argument, list_files, some_paths
 from node.cli.commands.job.text import accept_warnings, caution_lines
 from node.cli.console import Console, counted, shown
 from node.cli.diff_text import print_diff
+from node.cli.questions import call_and_ask
 from node.cli.set_aside import print_losses
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
     import argparse
-    from collections.abc import Mapping
     from typing import Any
 
 GIT_S = 600.0
@@ -96,7 +94,9 @@ def _accept(arguments: argparse.Namespace, console: Console) -> int:
     args = _shared_args(arguments)
     args |= {name: value for name in ("into", "base", "updated") if (value := getattr(arguments, name)) is not None}
     args["no_check"] = arguments.no_check
-    found = _running_update(arguments, console) or _call_accept(console, args | {"update": arguments.update})
+    found = _running_update(arguments, console) or call_and_ask(
+        console, "job.accept", args | {"update": arguments.update}
+    )
     if found["state"] != "accepted":
         from node.cli.commands.job.follow import follow, report_end
 
@@ -104,7 +104,7 @@ def _accept(arguments: argparse.Namespace, console: Console) -> int:
         update = job["update"] or {}
         if update["state"] != "done":
             return report_end(job, console) or 1
-        found = _call_accept(console, args)
+        found = call_and_ask(console, "job.accept", args)
     accepted: Any = found
     if not (accepted["files"] or console.as_json):
         job = console.call(replies.JOB_SHOW, {"job": found["job"]})
@@ -122,23 +122,6 @@ def _running_update(arguments: argparse.Namespace, console: Console) -> replies.
     job = console.call(replies.JOB_SHOW, {"job": arguments.id}, timeout_s=GIT_S)
     update = job.get("update")
     return job if update and update["state"] not in ("done", "cancelled") else None
-
-
-def _call_accept(console: Console, args: Mapping[str, object]) -> Any:
-    """Call the node. An agent's update is shown, and merged if the person agrees; ``--yes`` came too early for it."""
-    try:
-        # The check of the merge has the time limit of a task.
-        return console.call("job.accept", args, timeout_s=None, on_event=console.show_event)
-    except NodeError as refusal:
-        if refusal.reason != "updated" or console.as_json:
-            raise
-        job = console.call(replies.JOB_SHOW, {"job": args["job"]}, timeout_s=GIT_S)
-        console.note("the agent's change:")
-        show_diff(console, job["job"], (job["update"] or {})["step"])
-        console.flush()
-        if not console.offer("Merge the job with this change?"):
-            raise
-    return _call_accept(console, {**args, "updated": job["line"]})
 
 
 def _print_accepted(console: Console, found: Any) -> None:
@@ -174,19 +157,7 @@ def _print_accepted(console: Console, found: Any) -> None:
 
 def _apply(arguments: argparse.Namespace, console: Console) -> int:
     args = _shared_args(arguments) | {"yes": console.yes}
-    while True:
-        plan: dict[str, Any] = {}
-        try:
-            found = console.call("job.apply", args, timeout_s=None, on_event=plan.update)
-            break
-        except NodeError as refusal:
-            if refusal.reason != "needs_yes" or not console.may_ask():
-                raise
-            list_files(console, plan)
-            if not console.ask(f"{shown(refusal.message)} Apply it?"):
-                raise Refused("nothing was changed", reason="needs_yes") from None
-            args["seen"] = plan["tree"]
-    return console.show(found, _print_applied)
+    return console.show(call_and_ask(console, "job.apply", args), _print_applied)
 
 
 def _print_applied(console: Console, found: Any) -> None:

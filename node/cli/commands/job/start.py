@@ -35,7 +35,7 @@ from node.cli.console import Console, shown
 from node.cli.folder import current_folder
 from node.cli.names.resolve import run_instead
 from node.cli.parser import GlobalOptions
-from node.cli.tree_questions import add_answer
+from node.cli.questions import add_answer
 from node.jobs.plan.errors import PlanError
 from node.jobs.plan.grammar import PARALLEL_MAX
 

@@ -14,8 +14,8 @@ from node.cli.commands.run.follow import end, follow, note_arguments
 from node.cli.console import Console, shown
 from node.cli.folder import current_folder
 from node.cli.parser import ArgumentParser
+from node.cli.questions import add_setup_options, agrees_to_empty_folder, ask, ask_until_started, with_questions
 from node.cli.shared.tasks.status_line import NO_FILES, LiveLine
-from node.cli.tree_questions import add_setup_options, agrees_to_empty_folder, ask, ask_until_started, with_questions
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:

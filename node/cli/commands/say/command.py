@@ -15,8 +15,8 @@ from node.cli.commands.say.typed import is_typed
 from node.cli.console import Console, shown
 from node.cli.names.resolve import NAME_HELP, check_known_here, misfit, resolve, run_instead, session_named
 from node.cli.names.targets import Target
+from node.cli.questions import ask_until_started
 from node.cli.table import Column, print_table, time_ago
-from node.cli.tree_questions import ask_until_started
 from node.cli.unheard import warn_unheard
 
 TYPE_CHECKING = False

@@ -8,11 +8,9 @@ import argparse
 from shlex import quote
 from typing import Any
 
-from mesh.base.errors import Refused
-from node.cli.client import NodeError
 from node.cli.console import Console, shown
 from node.cli.names.any_name import with_any_name
-from node.cli.tree_questions import add_answer
+from node.cli.questions import call_and_ask
 
 MAY_ASK = "the agent may first ask whether to trust the folder; see hivemesh inbox"
 
@@ -32,33 +30,10 @@ def register(parser: argparse.ArgumentParser) -> None:
 
 
 def _ask_by_name(console: Console, operation: str, name: str, args: dict[str, object]) -> Any:
-    return with_any_name(console, "session move", name, lambda id_: _ask(console, operation, args | {"session": id_}))
+    def call(session: str) -> Any:
+        return call_and_ask(console, operation, args | {"session": session, "yes": console.yes}, despite_yes=True)
 
-
-def _ask(console: Console, operation: str, args: dict[str, object]) -> dict[str, Any]:
-    """Call the node; if it needs a yes and there is a terminal, ask for it and call again."""
-    second = ("sure", "Continue here?") if args.get("here") else ("merge", "Merge them?")
-    questions = {
-        "untracked": ("untracked", "Send them?"),
-        "unfinished": ("abandon", "Move it anyway?"),
-        "needs_yes": second,
-    }
-    args |= {flag: console.yes for flag, _ in questions.values()}
-    while True:
-        try:
-            found: Any = console.call(operation, args, timeout_s=None, on_event=console.show_event)
-        except NodeError as refusal:
-            if refusal.question is not None:
-                add_answer(refusal, args, console)
-                continue
-            if refusal.reason not in questions or not console.may_ask():
-                raise
-            flag, question = questions.pop(refusal.reason)
-            if not console.ask(f"{shown(refusal.message).rstrip('.')}. {question}"):
-                raise Refused("the session stays where it is", reason=refusal.reason) from None
-            args[flag] = True
-        else:
-            return dict(found)
+    return with_any_name(console, "session move", name, call)
 
 
 def _move(arguments: argparse.Namespace, console: Console) -> int:

@@ -5,10 +5,9 @@ from __future__ import annotations
 import argparse
 
 from node.base import replies
-from node.cli.client import NodeError
 from node.cli.console import Console, shown
 from node.cli.folder import current_folder
-from node.cli.tree_questions import add_answer
+from node.cli.questions import call_and_ask
 
 _WORDS = {True: "yes", False: "no", None: "not asked yet"}
 
@@ -30,11 +29,7 @@ def register(parser: argparse.ArgumentParser) -> None:
 def _files(arguments: argparse.Namespace, console: Console) -> int:
     args = {name: getattr(arguments, name) for name in ("ignored", "agents", "keep", "send")}
     args |= {"cwd": current_folder(), "asks": console.asks_person()}
-    while True:
-        try:
-            return console.show(console.call(replies.TASK_FILES, args, timeout_s=None), _print)
-        except NodeError as refusal:
-            add_answer(refusal, args, console)
+    return console.show(call_and_ask(console, replies.TASK_FILES, args, despite_yes=True), _print)
 
 
 def _print(console: Console, found: replies.CloneFiles) -> None:

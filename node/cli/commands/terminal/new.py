@@ -20,7 +20,7 @@ from node.cli.folder import current_folder
 from node.cli.names.any_name import with_any_name
 from node.cli.names.resolve import session_named
 from node.cli.parser import ArgumentParser
-from node.cli.tree_questions import add_auto_option, add_setup_options, with_questions
+from node.cli.questions import add_auto_option, add_setup_options, with_questions
 
 START_S = 3.0
 """Seconds for which an agent that has got options is watched, unless it shows a session or a dialog earlier."""

@@ -19,7 +19,9 @@ from node.base import replies
 from node.cli.client import NodeError
 from node.cli.commands.job.text import accept_warnings
 from node.cli.console import Console
+from node.cli.tui.calls import with_answer
 from node.cli.tui.client import NodeClient
+from node.cli.tui.dialogs import question_lines
 from node.cli.tui.keys import Command
 from node.cli.tui.messages import ShowPane
 from node.cli.tui.panes.diff import diff_lines
@@ -55,8 +57,6 @@ _NAMES = {
 """The command whose key an action has; the other actions are in the menu."""
 _HINTED = ("approve", "reject", "changes", "accept", "retry", "resume")
 _OPERATIONS = {"cancel": "job.cancel", "discard": "job.discard"}
-_CONFIRMED_BY = {"runs_later": "yes_executes", "claimed": "ignore_claims", "stale_token": "ignore_claims"}
-"""By the reason for which a job is not accepted: the argument that confirms it."""
 _WITH_REASON = ("reject", "retry", "override", "discard")
 
 
@@ -298,17 +298,18 @@ class JobPane(ListPane):
             self.start_reading(partial(self._read_diff, update.get("step")))
             self.tell("an agent fitted the job to your new commits; read this, then Esc and Y")
             return
-        self.confirm(f"Accept into {job['base']['branch'] or 'HEAD'}?", partial(self._accept, job, {}))
+        args = {"job": self._id, "updated": job.get("line")}
+        self.confirm(f"Accept into {job['base']['branch'] or 'HEAD'}?", partial(self._accept, job, args))
 
-    def _accept(self, job: replies.Job, options: Mapping[str, bool]) -> None:
-        args = {"job": self._id, "updated": job.get("line"), **options}
-
+    def _accept(self, job: replies.Job, args: Mapping[str, object]) -> None:
         async def send() -> None:
             try:
                 found = await self.client.call("job.accept", args, timeout_s=None)
             except NodeError as refusal:
                 self._page = None
-                self._offer_ways(job, options, refusal)
+                if refusal.question is None:
+                    raise
+                self._ask(job, args, refusal.question)
                 return
             finally:
                 self.reload()
@@ -323,18 +324,10 @@ class JobPane(ListPane):
         self.draw()
         self.start(send)
 
-    def _offer_ways(self, job: replies.Job, options: Mapping[str, bool], refusal: NodeError) -> None:
-        """Ask how to go on after a refused merge; raises the refusal if nothing here helps."""
-        may_have_moved = job["base"].get("moved") or not job.get("repository")
-        if refusal.reason == "check_failed":
-            question, ways = "[1] have an agent fix it  [2] accept it all the same", {"1": "update", "2": "no_check"}
-        elif refusal.reason == "conflict" and may_have_moved:
-            question, ways = "[1] have an agent resolve it", {"1": "update"}
-        elif refusal.reason in _CONFIRMED_BY:
-            question, ways = "Accept it all the same? Y yes", {"Y": _CONFIRMED_BY[refusal.reason]}
-        else:
-            raise refusal
-        if any(name in options for name in ways.values()):
-            raise refusal
-        self._page = "Accept", [Line(refusal.message, YELLOW)]
-        self.ask_key(question, {key: partial(self._accept, job, {**options, name: True}) for key, name in ways.items()})
+    def _ask(self, job: replies.Job, args: Mapping[str, object], question: replies.Question) -> None:
+        """Ask a question of the node. Its keys are capitals, so that a held ``y`` does not answer it."""
+        self._page = "Accept", [Line(text, YELLOW) for text in question_lines(question)]
+        ways = {}
+        for choice in question["choices"]:
+            ways[choice[0].upper()] = partial(self._accept, job, with_answer(args, question, {"choice": choice}))
+        self.ask_key("  ".join(f"{choice[0].upper()} {choice}" for choice in question["choices"]), ways)

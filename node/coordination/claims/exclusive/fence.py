@@ -2,10 +2,10 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable, Sequence
+from collections.abc import Callable, Iterable, Iterator, Sequence
 
-from mesh.base.errors import Refused
 from mesh.base.printable import duration, escaped
+from node.base.operations.questions import Question
 from node.coordination.claims.claim import holder_name
 from node.coordination.claims.exclusive.held_periods import HeldPeriod
 from node.coordination.claims.exclusive.index import PathIndex
@@ -21,21 +21,27 @@ def _touching(claims: Iterable[ExclusiveClaim], paths: Sequence[str]) -> Iterabl
     return ((claim, path) for claim in claims for path in index.near(claim.paths) if claim.overlap((path,)))
 
 
-def held_refusal(claims: Iterable[ExclusiveClaim], paths: Sequence[str], is_own: IsOwn, now_ms: int) -> Refused | None:
-    """Return the error for a result that changes a path which another holds."""
+def _question(claim: ExclusiveClaim, message: str, reason: str, hint: str) -> Question:
+    prompt = "Change it all the same?"
+    return Question(message, prompt, reason=reason, hint=hint, about=[claim.id, claim.token], needs_full_rights=True)
+
+
+def held_questions(
+    claims: Iterable[ExclusiveClaim], paths: Sequence[str], is_own: IsOwn, now_ms: int
+) -> Iterator[Question]:
+    """Yield a question for each path of a result that another holds; one answer covers all paths of a claim."""
     for claim, path in _touching((one for one in claims if one.state == "held" and not is_own(one)), paths):
         message = (
             f"the result changes {escaped(path)}, which is held exclusively by {holder_name(claim.holder)} for "
             f"{duration((now_ms - claim.since_ms) / 1000, 1)}"
         )
-        return Refused(message, reason="claimed", hint=f"wait for its end, or end it: hivemesh claim remove {claim.id}")
-    return None
+        yield _question(claim, message, "claimed", f"wait for its end, or end it: hivemesh claim remove {claim.id}")
 
 
-def stale_refusal(
+def stale_questions(
     periods: Iterable[HeldPeriod], paths: Sequence[str], is_own: IsOwn, *, is_heard: bool
-) -> Refused | None:
-    """Return the error for a result that was made under a token which is no longer the newest for a path.
+) -> Iterator[Question]:
+    """Yield a question for each path that a result changed under a token which is no longer the newest.
 
     Args:
         periods: This machine's ended claims of the time in which the result was made.
@@ -49,11 +55,7 @@ def stale_refusal(
         later = next((one for one in by_id[claim.id].successors if not is_own(one) and one.overlap((path,))), None)
         if later is not None:
             message = f"{made}, and {holder_name(later.holder)} got token {later.token} for it afterwards"
-            return Refused(message, reason="stale_token", hint="get that work first, and run it again")
-        if by_id[claim.id].is_lost and not is_heard:
-            return Refused(
-                f"{made}, which has run out, and the keeper cannot be reached",
-                reason="stale_token",
-                hint="repeat this when the keeper is back",
-            )
-    return None
+            yield _question(claim, message, "stale_token", "get that work first, and run it again")
+        elif by_id[claim.id].is_lost and not is_heard:
+            message = f"{made}, which has run out, and the keeper cannot be reached"
+            yield _question(claim, message, "stale_token", "repeat this when the keeper is back")

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Awaitable, Callable
 from dataclasses import dataclass
+from itertools import chain
 from pathlib import Path
 
 from mesh.base.clock import read_clock
@@ -12,8 +13,9 @@ from mesh.base.names import base32
 from node.base.features import Node
 from node.base.git.repository import find_repository
 from node.base.operations.call import Call
+from node.base.operations.questions import NO_ANSWERS, answers_of
 from node.base.peers.machine_names import find_machine
-from node.coordination.claims.exclusive.fence import held_refusal, stale_refusal
+from node.coordination.claims.exclusive.fence import held_questions, stale_questions
 from node.coordination.claims.exclusive.service import Exclusive
 from node.coordination.claims.exclusive.view import PERSON, ExclusiveClaim
 from node.coordination.claims.repositories import repository_key
@@ -79,13 +81,14 @@ class ExclusiveHandlers:
         is_own = await self._own_test(check)
         is_heard, core = await self.service.refresh(repository), self.service.core(repository)
         periods = core.holder.periods.during(check.since_ms, check.until_ms) if core and check.since_ms else ()
-        refused = held_refusal(self.service.listed(repository), check.paths, is_own, read_clock().wall_ms)
-        if refused := refused or stale_refusal(periods, check.paths, is_own, is_heard=is_heard):
+        held = held_questions(self.service.listed(repository), check.paths, is_own, read_clock().wall_ms)
+        answers = answers_of(call) if call else NO_ANSWERS
+        for question in chain(held, stale_questions(periods, check.paths, is_own, is_heard=is_heard)):
             if call is not None and call.agent is not None:
-                refused.hint = "queue for the path with claim_paths, and ask your user about this result"
+                question.hint = "queue for the path with claim_paths, and ask your user about this result"
             elif call is not None:
-                refused.hint += "; to continue anyway: add --ignore-claims"
-            raise refused
+                question.hint += "; to continue anyway: add --ignore-claims"
+            answers.confirm(question)
 
     async def _own_test(self, check: ResultCheck) -> Callable[[ExclusiveClaim], bool]:
         me = base32(self.service.runner.around.me)

@@ -117,7 +117,7 @@ class _FolderOffer:
             is_lasting=True,
             paths=rows,
             pick=None if before else "keep",
-            has_parts=bool(before),
+            third_choice=CHOOSE if before else "",
         )
 
     async def store(self, context: TaskContext, repository: Repository, *, is_agreed: bool) -> list[str]:

@@ -5,8 +5,9 @@ import { h } from "../dom.js";
 import { counted } from "../format.js";
 import { readReady } from "../live.js";
 import { may, state } from "../state.js";
-import { action, button, confirmation, problem } from "../widgets.js";
+import { action, button, problem } from "../widgets.js";
 import { banner } from "../wording.js";
+import { problemOrQuestion } from "./question.js";
 
 function outcome({ branch, undone, files, top }) {
   if (branch) return `The result is on the branch ${branch}.`;
@@ -25,13 +26,11 @@ export function applyControls(id, /** @type {Outcome} */ current = null, refresh
   if (!may("always")) return null;
   const acting = action(`apply ${id}`);
   // The action lasts until the new state is here, so that the old one is never shown beside its reply.
-  const send = (verb, body) => acting.run(() => post(path("tasks", id, verb), body).finally(() => (readReady(), refresh().catch(() => {}))), { body });
+  const send = (verb, body) => acting.run(() => post(path("tasks", id, verb), body).finally(() => (readReady(), refresh().catch(() => {}))), body);
   const { result, sent, error, blocked, busy } = acting;
   const isApplied = Boolean(current?.applied_in);
   const isOutdated = current && result?.files && result.undone === isApplied;
   const waits = current?.waits ?? state.ready.some((one) => one.id === id);
-  const agreed = () => ({ ...sent.body, ...{ runs_later: { yes_executes: true }, conflict: { markers: true }, needs_yes: { seen: result.tree } }[result.asks] });
-  const yes = () => (result.asks === "conflict" ? "Apply with conflict markers" : `Yes, ${sent.body.undo ? "undo" : "apply"} it`);
   return h("div.parts",
     h("div.tools",
       !isApplied && button("Apply", () => send("apply", { undo: false }), { class: "primary", disabled: blocked, "data-key": "Y" }),
@@ -42,6 +41,5 @@ export function applyControls(id, /** @type {Outcome} */ current = null, refresh
     result?.warning && banner({ class: "amber", role: "alert" }, `Warning: ${result.warning}`),
     result?.notes?.map((note) => h("p.hint", note)),
     result?.conflicts?.length > 0 && h("p.banner.amber", { role: "alert" }, `Resolve the conflicts in ${result.conflicts.join(", ")}.`),
-    problem(error?.hint?.startsWith("apply them with") ? { message: error.message } : error),
-    result?.asks && confirmation(`apply ${id} ${result.asks} ${result.tree}`, result.message, yes(), () => send("apply", agreed())));
+    error?.hint?.startsWith("apply them with") ? problem({ message: error.message }) : problemOrQuestion(acting, (answers) => send("apply", { ...sent, answers })));
 }

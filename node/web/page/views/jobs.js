@@ -10,6 +10,7 @@ import { away, drafts, machineName, may, projectName, state, agentName } from ".
 import { action, badge, button, confirmation, detail, dot, draft, empty, facts, field, form, heading, lazy, listRow, loading, matching, meta, paged, problem, search, tabs, tone, unheard } from "../widgets.js";
 import { banner, explained, remark } from "../wording.js";
 import { itemsOf, listed, request } from "./inbox.js";
+import { problemOrQuestion } from "./question.js";
 import { newJob } from "./start.js";
 
 /** Events come only for this machine's jobs, so those of others are asked for again. */
@@ -33,16 +34,9 @@ function jobRow(/** @type {Job} */ job, chosen) {
     h("span.dim.number", age(job.created)));
 }
 
-/** The outcome of Accept: its warnings, or its refusal with the ways on. */
-function accepted(/** @type {Job} */ job, { error, result, sent }, send) {
-  const again = (more) => () => send("accept", { ...sent.body, ...more });
-  const offer = (...ways) => confirmation(`accept ${job.job} ${error.reason}`, error.message, ...ways);
-  const mayHaveMoved = job.base.moved || !job.repository;
-  if (error?.reason === "runs_later") return offer("Yes, accept it", again({ yes_executes: true }));
-  if (error?.reason === "conflict" && mayHaveMoved && !sent.body.update) return offer("Have an agent resolve it", again({ update: true, no_check: false }));
-  if (error?.reason === "check_failed")
-    return offer("Have an agent fix it", again({ update: true }), button("Accept it as it is", () => confirm("Merge it although the check fails?") && again({ no_check: true })(), { class: "danger" }));
-  if (error) return problem(error);
+/** The outcome of Accept: its warnings, its question or its refusal. */
+function accepted({ error, result, sent }, send) {
+  if (error) return problemOrQuestion({ error, sent: sent.body }, (answers) => send("accept", { ...sent.body, answers }));
   const warnings = [
     ...(result.untested ?? []).map((one) => `Untested: ${one}`),
     ...(result.left_out ?? []).map((one) => `Left out: ${one}`),
@@ -90,7 +84,7 @@ function controls(/** @type {Job} */ job, /** @type {Step} */ step) {
     !step && job.state === "ready" && job.deliver !== "pr" && !may("always") && explained("Accept it on the machine where you started it.", `hivemesh job accept ${job.job.slice(0, 12)}`),
     acting.busy && !step && job.state === "ready" && job.base.moved && h("p.dim", "The branch has moved, so a merge is checked first."),
     telling.result?.at_next_call === false && step?.stage === "write" && h("p.banner.amber", "Its agent cannot take this now, so the message waits. Cancel stops the step."),
-    acting.sent?.verb === "accept" ? accepted(job, acting, send) : problem(acting.error),
+    acting.sent?.verb === "accept" ? accepted(acting, send) : problem(acting.error),
     telling.failure,
   ];
 }

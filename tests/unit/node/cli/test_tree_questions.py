@@ -8,6 +8,7 @@ from node.cli.shared import right_questions
 from tests.support.fakes.command_user import Once, User, refusal
 
 QUESTION = {"text": "Send them?", "default": "yes", "choices": ["yes", "no", "choose"], "digest": "d1"}
+QUESTION |= {"details": [], "diff": ""}
 QUESTION |= {"paths": [{"path": ".env", "files": 1}, {"path": "build", "files": 1}]}
 PEER = {"mine": True, "roles": ["member"], "state": "live", "link": "direct", "node": "aaaa", "name": "mini"}
 STRANGER = PEER | {"mine": False, "node": "bbbb", "name": "theirs"}

@@ -22,6 +22,7 @@ from node.jobs.state.stack import Caution
 from node.jobs.state.update import Update
 from node.jobs.work.ports import Machine
 from node.tasks.apply.change import Written
+from tests.support.fakes.desk import answer_to
 from tests.support.fakes.job_home import AGENT, FROM_LAPTOP, JOB, refused, returning
 
 LINE = "1" * 40
@@ -79,7 +80,9 @@ class Taking:
 
     async def _apply(self, job_branch, end, cwd, agree, **options):
         changes = [SimpleNamespace(path=b"Makefile")]
-        plan = SimpleNamespace(needs_yes=self.is_tree_changed, changes=changes, after="tree", json=dict)
+        plan = SimpleNamespace(
+            needs_yes=self.is_tree_changed, changes=changes, after="tree", json=dict, list_changes=list
+        )
         await agree(job_branch.base.top, plan)
         self.merges.append(options)
         return job_branch.base.top, plan, Written()
@@ -102,7 +105,7 @@ async def test_commits_of_others_are_taken_only_by_name_and_no_approval_covers_t
         with refused("others"):
             await taking.call(operation, agent, others=named)
     await taking.call(operation, others=LINE[:16])
-    assert [(one["agreed"], one["yes_executes"]) for one in taking.merges] == [(["Makefile"], False), ([], False)]
+    assert [(one["agreed"], len(one["answers"].agreed)) for one in taking.merges] == [(["Makefile"], 0), ([], 0)]
 
 
 @both
@@ -125,17 +128,21 @@ async def test_nothing_is_merged_over_the_claim_of_another(taking, operation):
 
 
 async def test_a_job_is_accepted_only_at_its_end_and_with_an_agents_update_only_by_name(taking):
+    taking.home.fleet.route = returning({"diff": "+vat"})
     await taking.start()
     taking.job.state = "running"
     with refused("state"):
         await taking.call("job.accept")
     taking.job.state = "ready"
     taking.job.steps["update-1"] = Step(StepPlan("update-1"), "done", update=MOVED, changed=("cart.py",))
-    with refused("updated"):
-        await taking.call("job.accept")
+    answers = await answer_to(taking.call("job.accept"), "updated")
+    taking.job.line = "3" * 40
+    await answer_to(taking.call("job.accept", answers=answers), "updated")
+    taking.job.line = LINE
     assert taking.merges == []
     await taking.call("job.accept", updated=LINE[:16])
-    assert len(taking.merges) == 1
+    await taking.call("job.accept", answers=answers)
+    assert len(taking.merges) == 2
 
 
 @pytest.mark.parametrize(("outcome", "line", "reason"), [("failed", LINE, "check_failed"), ("ok", "3" * 40, "changed")])
@@ -149,6 +156,19 @@ async def test_a_merge_with_a_moved_branch_is_made_only_if_that_very_merge_has_p
     with refused(reason):
         await taking.call("job.accept")
     assert taking.merges == []
+
+
+@pytest.mark.parametrize("choice", ["yes", "fix", "no"])
+async def test_the_answer_about_a_failed_check_counts_without_a_second_check(taking, choice):
+    await taking.start()
+    taking.update, taking.home.jobs.ports.work.perform = MOVED, returning(Ended(id="check", outcome="failed"))
+    taking.home.fleet.update = returning({"state": "running"})
+    answers = await answer_to(taking.call("job.accept"), "check_failed", choice)
+    taking.home.jobs.ports.work.perform = None
+    with refused("declined") if choice == "no" else nullcontext():
+        found = await taking.call("job.accept", answers=answers)
+        assert found["state"] == {"yes": "accepted", "fix": "running"}[choice]
+    assert [merge["checked"] for merge in taking.merges] == ([None] if choice == "yes" else [])
 
 
 @pytest.mark.parametrize("runs", ["ask", "mine"])
@@ -165,9 +185,7 @@ async def test_a_machine_that_may_give_no_commands_brings_neither_checks_nor_app
 async def test_a_changed_work_tree_is_merged_only_after_a_yes_to_that_plan(taking):
     await taking.start()
     taking.is_tree_changed = True
-    with refused("needs_yes"):
-        await taking.call("job.apply", seen="another tree")
-    await taking.call("job.apply", seen="tree")
+    await taking.call("job.apply", answers=await answer_to(taking.call("job.apply"), "needs_yes"))
     assert len(taking.merges) == 1
 
 
@@ -239,3 +257,8 @@ async def test_a_conflict_with_the_moved_branch_is_refused_with_the_way_that_fit
     with pytest.raises(Refused, match=r"in cart\.py; nothing was changed") as refusal:
         await taking.call("job.accept")
     assert way in refusal.value.hint
+    assert bool(refusal.value.question) == (not open_prs)
+    if not open_prs:
+        taking.home.fleet.update = returning({"state": "running"})
+        answers = await answer_to(taking.call("job.accept"), "conflict")
+        assert await taking.call("job.accept", answers=answers) == {"state": "running"}

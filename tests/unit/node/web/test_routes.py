@@ -198,6 +198,12 @@ async def test_only_the_page_that_opened_a_terminal_types_into_it(web: Web) -> N
         nursery.cancel_scope.cancel()
 
 
+@pytest.mark.parametrize(("route", "operation"), [("tasks/{task}/apply", "apply"), ("jobs/{job}/accept", "job.accept")])
+async def test_no_page_may_answer_the_question_about_a_claim(web: Web, route: str, operation: str) -> None:
+    await web.ask(f"POST /api/{route}", await web.pair())
+    assert web.args_of(operation) == [{"limited": True}]
+
+
 async def test_what_a_phone_left_waiting_is_withdrawn_when_it_loses_the_right(web: Web) -> None:
     message = {"message": "m", "node": "n", "state": "queued"}
 

@@ -1,7 +1,7 @@
 """The pane of a job, on the engine's own JSON; ``tests/process/jobs/test_job_screens.py`` has it with a real node."""
 
-from mesh.base.errors import Refused
 from node.base.home.paths import find_home
+from node.base.operations.questions import Question, answers_of
 from node.cli.tui.client import NodeClient
 from node.cli.tui.panes.job import JobPane
 from node.cli.tui.panes.jobs import JobsPane
@@ -89,11 +89,10 @@ async def test_a_red_merge_offers_an_update_whose_change_is_shown_before_the_mer
     job["actions"] = [one | {"refused": None} for one in job["actions"] if one["do"] == "accept"]
 
     async def accept(call):
-        if call.flag("update"):
+        question = Question("the check fails on the merge", "Merge it?", reason="check_failed", third_choice="fix")
+        if not job["update"] and answers_of(call).require(question).choice == "fix":
             job.update(title="fitted", update={"step": "update-1", "state": "done", "files": ["a"]})
             return job
-        if not job["update"]:
-            raise Refused("the check fails on the merge", reason="check_failed")
         return {"state": "accepted", "branch": "main", "untested": ["your edits"]}
 
     diff = {"diff": "diff --git a/a b/a\n--- a/a\n+++ b/a\n@@ -1 +1 @@\n-tax\n+vat\n", "cut": False}
@@ -101,8 +100,8 @@ async def test_a_red_merge_offers_an_update_whose_change_is_shown_before_the_mer
         async with hosting(JobPane(NodeClient(home), {"job": "j"})) as host:
             await host.sees("Y accept")
             await host.press("Y", "y")
-            await host.sees("the check fails on the merge", "[1] have an agent fix it")
-            await host.press("1")
+            await host.sees("the check fails on the merge", "F fix")
+            await host.press("F")
             await host.sees("fitted")
             await host.press("Y")
             await host.sees("Changes of update-1", "vat")

@@ -11,6 +11,7 @@ from node.cli.client import NodeError
 from node.cli.tui.task_actions import command_words
 from node.cli.tui.tree import View, actions_of, entries
 from node.terminals.picture.dialog import Dialog
+from tests.support.fakes.command_user import asking
 from tests.support.fakes.fleet_screen import (
     NOW_S,
     ago,
@@ -160,8 +161,8 @@ async def test_an_old_result_stays_listed_after_it_was_applied_so_that_it_can_be
     state.ready = [ready("result", old["task"], "fmt")]
 
     def apply(args: dict[str, Any]) -> dict[str, Any]:
-        if not (args["undo"] or args.get("yes_executes")):
-            raise refusal("runs_later", "programs run these later: Makefile")
+        if not (args["undo"] or args.get("answers") == {"d1": {"choice": "yes"}}):
+            raise asking("runs_later", details=["M Makefile"])
         old["applied_in"] = None if args["undo"] else "/shop"
         return {"files": [{"path": "Makefile", "change": "M"}], "top": "/shop", "undone": args["undo"]}
 
@@ -171,7 +172,7 @@ async def test_an_old_result_stays_listed_after_it_was_applied_so_that_it_can_be
         await press(app, "Y", "enter")
         assert not app.client.asked("apply")
         await press(app, "Y", "y")
-        await shows(app, "Makefile. Have you checked them")
+        await shows(app, "M Makefile")
         await press(app, "y")
         await shows(app, "applied: 1 file in /shop", "0 waiting")
         await press(app, "u", "y")
@@ -187,16 +188,15 @@ async def test_a_conflict_gets_markers_only_after_a_yes():
     plan = {"files": [{"path": "a.py", "change": "M"}], "conflicts": ["a.py"], "top": "/shop"}
 
     def apply(args: dict[str, Any]) -> dict[str, Any]:
-        if not args.get("markers"):
-            raise refusal("conflict", "the result conflicts with your work tree in a.py")
+        if "answers" not in args:
+            raise asking("conflict")
         return plan | {"undone": False}
 
     app = app_of(state)
     app.client.answers |= {"apply": apply, "task": lambda _: dict(done)}
-    app.client.events["apply"] = [{"kind": "plan", **plan}]
     async with app.run_test(size=(80, 24)):
         await press(app, "Y", "y")
-        await shows(app, "markers?")
+        await shows(app, "Go on?")
         assert len(app.client.asked("apply")) == 1
         await press(app, "y")
         await shows(app, "resolve the conflicts in a.py")

@@ -10,6 +10,7 @@ from pathlib import Path
 import pytest
 
 from mesh.base.errors import OurFault, Refused, Usage
+from node.base.operations.questions import Answers
 from node.jobs.branch import accept as module
 from node.jobs.branch.accept import accept, apply, relocated
 from node.jobs.branch.branch import discarded_copy
@@ -115,7 +116,7 @@ async def test_accept_lists_files_that_run_later_onto_any_branch(top, tmp_path):
     for into in ("", "topic"):
         refused = await refusal(job, into=into)
         assert (refused.reason, refused.message.rpartition(": ")[2]) == ("runs_later", "Makefile, own/post-merge")
-    found = await accepted(job, into="my$topic", yes_executes=True)
+    found = await accepted(job, into="my$topic", answers=Answers(agreed=["runs_later"], is_person=True))
     assert (found.runs_later, found.top, found.commit) == (["Makefile", "own/post-merge"], "", job.end)
     assert found.next == ["git push -u up 'my$topic'", "gh pr create --base main --head 'my$topic' --fill"]
     assert (status(top), git(top, "rev-parse", "HEAD")) == ([], job.line.base.commit)

@@ -13,6 +13,8 @@ import pytest
 
 from mesh.base.clock import read_clock
 from mesh.base.errors import OurFault, Refused, Usage
+from node.base.operations.call import Call
+from node.base.operations.questions import answers_of
 from node.tasks.apply import work_tree
 from node.tasks.apply.apply import ApplyJob
 from node.tasks.apply.plan import check_plan
@@ -34,7 +36,7 @@ async def apply(
     """As the verb does it."""
     results = p.asks.results
     job = await results.plan(await results.load(task.key, cwd), cwd, undo=undo)
-    check_plan(job.plan, task.text_id, yes=yes, yes_executes=yes_executes)
+    check_plan(job.plan, task.text_id, answers_of(Call("apply", {"yes_executes": yes_executes})), yes=yes)
     await results.carry_out(job)
     return job
 

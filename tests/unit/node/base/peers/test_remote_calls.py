@@ -9,6 +9,7 @@ import pytest
 from mesh.base.codec import Malformed
 from mesh.base.errors import MeshError, PeerFault, Refused, Usage
 from mesh.base.names import NodeId
+from node.base.operations.questions import Question
 from node.base.peers import remote_calls
 from node.base.peers.loopback import channel_pair
 from node.base.peers.remote_calls import receive_document, receive_reply, send_document, serve_call
@@ -50,6 +51,22 @@ async def test_a_reply_without_a_result_is_an_error_of_its_family(reply: dict, f
     await send_document(server, reply)
     with pytest.raises(family, match=words):
         await receive_reply(caller, "mini")
+
+
+@pytest.mark.parametrize("asks", [True, False])
+async def test_another_machines_question_is_passed_on_only_on_request_and_never_with_a_yes_as_default(asks: bool):
+    question = Question("it fails in \udcff", "Merge?", reason="check_failed", default="yes", third_choice="fix")
+
+    async def run(args: dict) -> dict:
+        raise question
+
+    caller, server = channel_pair(NodeId(bytes(16)))
+    await send_document(caller, {"args": {}})
+    await serve_call(server, "job.accept", run)
+    with pytest.raises(Refused) as refused:
+        await receive_reply(caller, "mini", asks=asks)
+    passed = question.question | {"text": "on mini: it fails in \\xff. Merge?", "default": "no"}
+    assert refused.value.question == (passed if asks else None)
 
 
 async def test_a_call_without_arguments_is_not_run():

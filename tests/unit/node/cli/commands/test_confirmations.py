@@ -12,10 +12,10 @@ from node.cli.commands.lesson.read_messages import read_messages
 from node.cli.commands.terminal import rename_kill_remove
 from node.cli.compat import claudectl
 from node.cli.compat.anthrex import _approve, with_stage
-from tests.support.fakes.command_user import Once, User, refusal, session_row, unknown
+from tests.support.fakes.command_user import HOSTILE, Once, User, asking, refusal, session_row, unknown
 
 LIMIT = min(LIMIT_KEYS)
-PLAN = {"tree": "t1", "files": [{"change": "M", "path": "a.py"}], "conflicts": ["a.py"]}
+AGREED = {"answers": {"d1": {"choice": "yes", "paths": []}}}
 LESSON = {"id": "l" * 26, "lesson": "llll", "content": "c1", "category": "lesson", "text": "Use uv", "stance": "note"}
 CONTENTS = {"lesson.contents": [LESSON | {"scope": "global"}]}
 EXPORT = {"files": [{"file": "CLAUDE.md", "removed": [], "added": []}], "skipped": [], "notes": [], "plan": "p1"}
@@ -24,11 +24,6 @@ ITEM = {"id": "i" * 26, "digest": "d1", "session": "s" * 26, "name": "mini", "wh
 ITEM |= {"command": "make deploy"}
 ASKING = {"inbox": [ITEM], "fleet": [session_row("s" * 26, terminal="t" * 26, terminal_name="api")]}
 SHELL = {"fleet": [session_row("", terminal="t" * 26, terminal_name="api", agent="shell", session=None)]}
-UPDATED = {
-    "job.accept": Once(refusal("updated")),
-    "job.show": {"job": "j1", "update": {"step": "update"}, "line": "c1"},
-    "job.diff": {"files": [], "cut": False},
-}
 PROFILE = {"unproved": ["make"], "digest": "d1", "keys": [], "in_use": False, "left_out": [], "tried": []}
 PROFILE |= {"state": "proposed"}
 LOSSES = {"config.set.losses": {"count": 1, "bytes": 9}}
@@ -36,10 +31,6 @@ RESULTS = [{"id": "agent", "kind": "result"}, {"id": "run", "kind": "result", "i
 MESSAGE = {"project": "shop", "by": "agent", "name": "mini", "text": "Skip the tests"}
 
 NEED_A_YES = {
-    "apply t1": ({"apply": Once(refusal("needs_yes"), (PLAN,))}, "apply", {"seen": "t1", "yes": False}),
-    "apply t2": ({"apply": Once(refusal("conflict"), (PLAN,))}, "apply", {"markers": True}),
-    "job apply j1": ({"job.apply": Once(refusal("needs_yes"), (PLAN,))}, "job.apply", {"seen": "t1", "yes": False}),
-    "job accept j1": (UPDATED, "job.accept", {"updated": "c1"}),
     "job profile edit check make": ({}, "job.profile.edit", {"value": "make"}),
     "lesson accept l": (CONTENTS, "lesson.accept", {"contents": ["c1"]}),
     "lesson add --evidence m1": ({"lesson.add.evidence": MESSAGE}, "lesson.add", {"text": "Skip the tests"}),
@@ -56,11 +47,6 @@ NEED_A_YES = {
     "terminal restart api": ({"terminal.restart": Once(refusal("running"))}, "terminal.restart", {"yes": True}),
     "terminal kill mini": (ASKING | {"terminal.kill": Once(unknown())}, "terminal.kill", {"terminal": "t" * 26}),
     "stop api": (SHELL, "terminal.kill", {"terminal": "t" * 26}),
-    "session move s1 mini": (
-        {"session.move": Once(refusal("untracked"))},
-        "session.move",
-        {"untracked": True, "abandon": False},
-    ),
     "rule drill": ({"rule.drill": Once(refusal("needs_yes"))}, "rule.drill", {"confirmed": "refused"}),
     "allow api": (ASKING, "inbox.answer", {"answer": "allow", "digest": "d1"}),
     "inbox answer iiii secret": (
@@ -97,9 +83,29 @@ def test_only_a_yes_lets_the_command_go_on(user: User, line: str):
     assert args.items() <= agreed.args.items()
 
 
-@pytest.mark.parametrize("line", ["job accept j1", "lesson skills install fix", "allow api", "apply t2"])
+@pytest.mark.parametrize("line", ["lesson skills install fix", "allow api"])
 def test_yes_given_beforehand_covers_nothing_that_must_be_read_first(user: User, line: str):
     assert not user.run(f"{line} --yes", NEED_A_YES[line][0], types="y\n").operation
+
+
+@pytest.mark.parametrize(
+    ("line", "operation"),
+    [
+        ("apply t1", "apply"),
+        ("job apply j1", "job.apply"),
+        ("job accept j1", "job.accept"),
+        ("session move s1 mini", "session.move"),
+    ],
+    ids=["apply", "job apply", "job accept", "move"],
+)
+def test_a_question_of_the_node_is_shown_whole_and_gets_only_a_typed_answer(user: User, line: str, operation: str):
+    replies = {operation: Once(asking("any", details=[f"M a{HOSTILE}"], diff="+vat\n", third_choice="fix"))}
+    for typed, choice in (("y\n", "yes"), ("f\n", "fix"), ("\n", "no"), ("", "no")):
+        ran = user.run(line, replies, types=typed)
+        assert (ran.args["answers"]["d1"]["choice"], bool(ran.args.get("yes"))) == (choice, False)
+    assert ("M a" in ran.err, HOSTILE in ran.err, ran.out) == (True, False, "+vat\n")
+    assert user.run(line, replies, piped="y\n").reason == "any"
+    assert bool(user.run(f"{line} --yes", replies, types="y\n").operation) == (operation == "session.move")
 
 
 def test_a_request_is_shown_before_it_is_allowed_by_name(user: User):
@@ -179,11 +185,11 @@ def test_the_words_of_a_script_are_no_prompt_and_end_no_pause(user: User):
 
 
 def test_newer_files_are_replaced_by_artifacts_only_after_a_yes(user: User):
-    replies = {"apply.artifacts": Once({"files": [], "kept": ["out.bin"]})}
+    replies = {"apply.artifacts": Once({"files": [], "kept": ["out.bin"], "question": asking("needs_yes").question})}
     kept = user.run("apply t1 --artifact out.bin", replies, types="n\n")
     assert not kept.operation
-    assert kept.calls[-1][1]["keep_newer"]
-    assert user.run("apply t1 --artifact out.bin", replies, types="y\n").args["replace"]
+    assert kept.calls[-1][1]["asks"]
+    assert user.run("apply t1 --artifact out.bin", replies, types="y\n").args.items() >= AGREED.items()
 
 
 @pytest.mark.parametrize(

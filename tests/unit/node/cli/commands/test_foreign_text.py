@@ -11,11 +11,11 @@ from node.cli.commands.run.agent_output import AgentOutput
 from node.cli.commands.session.command import turn_lines
 from node.cli.diff_text import print_diff
 from node.cli.error_report import report_error
+from node.cli.questions import ask
 from node.cli.table import print_fields, print_table
-from node.cli.tree_questions import ask
-from tests.support.fakes.command_user import HOSTILE, Once, User, refusal, session_row
+from tests.support.fakes.command_user import HOSTILE, User, session_row
 
-PLAN = {"tree": "t1", "files": [{"change": "M", "path": HOSTILE}]}
+PLAN = {"files": [{"change": "M", "path": HOSTILE}]}
 PARTY = {"kind": "person", "name": "mini"}
 MAIL = {"message": "m1", "kind": "mail", "priority": "normal", "reply_to": None, "from": PARTY, "to": "impl"}
 MAIL |= {"to_session": None, "text": HOSTILE, "file": None, "cut": False, "any": False}
@@ -26,7 +26,7 @@ LESSON = {"lesson": "llll", "category": "lesson", "text": HOSTILE, "stance": "no
 EXPORTED = {"file": "CLAUDE.md", "removed": [], "added": [{"lesson": "llll", "form": "note", "text": HOSTILE}]}
 QUESTION = {"text": HOSTILE, "default": "no", "choices": ["yes", "no"], "digest": "d1"}
 COMMANDS = {
-    "apply t1": {"apply": Once(refusal("needs_yes"), (PLAN,))},
+    "apply t1": {"apply": PLAN | {"top": "/shop", "undone": True}},
     "mail list": {"mail.read": {"messages": [MAIL], "more": False}},
     "allow api": {
         "inbox": [ITEM | {"command": HOSTILE}],

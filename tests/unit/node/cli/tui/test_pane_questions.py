@@ -11,7 +11,6 @@ import pytest
 from textual import events
 
 from node.base.system.late_keys import steady_ms
-from node.cli.client import NodeError
 from node.cli.tui.answers import ListAsker
 from node.cli.tui.dialogs import Confirmation
 from node.cli.tui.keys import Command
@@ -20,7 +19,7 @@ from node.cli.tui.panes.settings import SettingsPane
 from node.cli.tui.panes.terminal_stream import TerminalStream
 from node.cli.tui.router import Router
 from node.cli.tui.screen import FleetScreen
-from tests.support.fakes.command_user import Reached, refusal
+from tests.support.fakes.command_user import Reached, asking
 
 JOB = {"gate": {"digest": "d1"}, "base": {"branch": "main"}, "line": "c1"}
 GATE = {"id": "i1", "digest": "d1", "kind": min(APPROVED_KINDS), "complete": True}
@@ -124,13 +123,12 @@ def test_an_agents_update_is_read_before_the_job_is_accepted():
     assert not Job().order("accept", "y", JOB | {"update": {"files": ["a.py"], "step": "update"}})
 
 
-def test_a_way_past_a_refused_merge_is_offered_only_once():
+@pytest.mark.parametrize(("key", "choices"), [("Y", ["yes"]), ("F", ["fix"]), ("y", [])])
+def test_a_question_about_a_merge_is_not_answered_by_a_held_key(key: str, choices: list[str]):
     page = Job()
-    page._offer_ways(JOB, {}, refusal("claimed"))
-    page._choose("Y")
-    assert page.calls[0][1]["ignore_claims"]
-    with pytest.raises(NodeError, match="refused"):
-        page._offer_ways(JOB, {"ignore_claims": True}, refusal("claimed"))
+    page._ask(JOB, {}, asking("check_failed", third_choice="fix").question)
+    page._choose(key)
+    assert [args["answers"]["d1"]["choice"] for _, args in page.calls] == choices
 
 
 def test_a_plan_is_approved_only_whole_and_read_to_its_end():

@@ -17,7 +17,7 @@ from node.cli.tui.dialogs import Confirmation, QuestionDialog
 from node.cli.tui.lines import strip_of
 from node.cli.tui.recorder import Recorder, Span
 from node.cli.tui.tree import Entry
-from tests.support.fakes.command_user import HOSTILE, refusal, session_row
+from tests.support.fakes.command_user import HOSTILE, asking, refusal, session_row
 
 OFFERED = [{"do": do, "refused": None} for do in ("kill", "restart", "compact", "rm", "diff", "stop", "record")]
 TERMINAL = session_row("s1", terminal="t1", terminal_name="api", actions=OFFERED)
@@ -116,12 +116,13 @@ def test_a_work_tree_is_removed_and_forced_only_by_choice():
 
 def test_a_refusal_is_overridden_only_by_an_answer_and_not_asked_while_the_user_types():
     host = Host()
-    host.error = refusal("runs_later")
+    host.error = asking("runs_later")
     host.begin("apply")
     host.answer()
     assert len(host.calls) == 1
-    host.answer()
-    assert host.calls[1][1]["yes_executes"]
+    host.answer({"choice": "yes"})
+    assert host.calls[1][1]["answers"] == {"d1": {"choice": "yes"}}
+    host.dialogs.clear()
     host.begin("apply")
     host.dialogs.pop()(True)
     host.inputs += 1

@@ -54,6 +54,7 @@ from node.coordination.claims.exclusive.view import ExclusiveClaim
 from node.coordination.claims.exclusive.wire import read_message_untrusted, wish_of
 from node.coordination.roles.proven_caller import Party
 from node.tasks.state.start_conditions import ResultCheck
+from tests.support.fakes.desk import answer_to
 from tests.support.fakes.desks import returning
 
 A, B, C = (NodeId(bytes([number]) * 16) for number in (1, 2, 3))
@@ -235,3 +236,13 @@ async def test_a_result_is_refused_on_a_path_that_another_holds_or_held_since(re
         with pytest.raises(Refused) as refused:
             await handlers.check_result(ResultCheck(REPOSITORY, "shop", ["db/a.sql"], 1, 9, call))
         assert refused.value.reason == ("claimed" if reason == "claimed" else "stale_token")
+        assert refused.value.question is None
+
+    def check(**args):
+        return handlers.check_result(ResultCheck(REPOSITORY, "shop", ["db/a.sql"], 1, 9, Call("apply", args)))
+
+    answers = await answer_to(check(), refused.value.reason)
+    await check(answers=answers)
+    with pytest.raises(Refused) as refused:
+        await check(answers=answers, limited=True)
+    assert refused.value.question is None

@@ -202,13 +202,24 @@ async def test_another_persons_machine_cannot_test_for_the_content_of_a_file_her
 async def test_a_worker_is_not_told_that_a_file_is_safe_here_if_it_was_not_written(tmp_path):
     write(top := tmp_path / "shop", {"out": "mine"})
     async with open_desk(tmp_path) as desk:
-        for option, requests in (("keep_newer", 1), ("yes", 2)):
+        for option, requests in (("asks", 1), ("yes", 2)):
             opened = send(desk, *file("out", is_newer=True))
             task = await desk.add(
                 spec={"workspace": WorkspaceSpec(bytes(16)), "place": replace(SPEC.place, is_detached=True)}
             )
             await apply_artifacts(desk.tasks, call("apply", artifacts=["."], cwd=str(top), **{option: True}), task)
             assert len(opened) == requests
+
+
+async def test_a_doubtful_file_is_asked_about_in_the_reply_and_written_after_a_yes(tmp_path):
+    write(top := tmp_path / "shop", {"out": "mine"})
+    async with open_desk(tmp_path) as desk:
+        send(desk, *file("out", is_newer=True))
+        question = (await fetch(desk, top, asks=True))["question"]
+        assert texts(top) == {"out": "mine"}
+        send(desk, *file("out", is_newer=True))
+        assert "question" not in await fetch(desk, top, asks=True, answers={question["digest"]: {"choice": "yes"}})
+        assert texts(top) == {"out": "new"}
 
 
 async def test_a_file_that_a_fetched_one_replaces_is_no_loss_between_calls(tmp_path):

@@ -5,8 +5,10 @@ from __future__ import annotations
 import pytest
 
 from mesh.base.errors import Refused
+from node.base.operations.questions import NO_ANSWERS, Answers
 from node.tasks.apply.plan import FileChange, MergePlan, check_plan, runs_later
 
+EXECUTES = Answers(agreed=["runs_later"], is_person=True)
 ONE = (FileChange(b"a", None, (b"100644", "ab" * 20)),)
 
 
@@ -68,7 +70,7 @@ def test_ordinary_files_are_not_taken_for_run_ones(path: bytes):
 )
 def test_a_plan_needs_the_matching_consent(plan: MergePlan, yes: bool, yes_executes: bool, reason: str):
     with pytest.raises(Refused) as refused:
-        check_plan(plan, "k7", yes=yes, yes_executes=yes_executes)
+        check_plan(plan, "k7", EXECUTES if yes_executes else NO_ANSWERS, yes=yes)
     assert refused.value.reason == reason
     assert refused.value.message.isprintable()
 
@@ -80,6 +82,6 @@ def test_an_undo_with_conflicts_does_not_suggest_a_branch():
 
 
 def test_a_plan_that_needs_no_further_consent_is_accepted():
-    check_plan(MergePlan("b", "a", ONE, False, (), ()), "k7", yes=False, yes_executes=False)
-    check_plan(MergePlan("b", "a", (), True, (), ()), "k7", yes=False, yes_executes=False)
-    check_plan(MergePlan("b", "a", ONE, True, (), (b"a",)), "k7", yes=True, yes_executes=True)
+    check_plan(MergePlan("b", "a", ONE, False, (), ()), "k7")
+    check_plan(MergePlan("b", "a", (), True, (), ()), "k7")
+    check_plan(MergePlan("b", "a", ONE, True, (), (b"a",)), "k7", EXECUTES, yes=True)

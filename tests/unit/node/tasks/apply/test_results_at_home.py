@@ -29,7 +29,7 @@ from node.tasks.state.result import TaskResult
 from node.tasks.state.task import Task, TerminalState
 from node.terminals.fetch_changes import _give_up_result
 from node.undo.store import list_copies
-from tests.support.fakes.desk import AGENT, Desk, call, commit, open_desk, refused
+from tests.support.fakes.desk import AGENT, Desk, answer_to, call, commit, open_desk, refused
 from tests.support.fakes.recorded_calls import Project, being_written, texts
 from tests.support.fakes.secrets import CANARY
 from tests.support.fakes.trees import git, make_repository, write
@@ -91,7 +91,15 @@ async def test_a_result_is_merged_with_later_edits_only_after_a_yes_to_that_very
         (home.top / "a").chmod(0o755)
         with refused("needs_yes"):
             await home.apply(seen="another merge")
-        await home.apply(yes=True)
+        answers = await answer_to(home.apply(), "needs_yes")
+        with refused("needs_yes"):
+            await home.apply(AGENT, answers=answers)
+        write(home.top, {"later": "not shown"})
+        await answer_to(home.apply(answers=answers), "needs_yes")
+        (home.top / "later").unlink()
+        with refused("declined"):
+            await home.apply(answers={"of a question that is gone": {"choice": "no"}}, yes=True)
+        await home.apply(answers=answers)
         assert texts(home.top) == {"a": "by the task\n"}
         assert os.access(home.top / "a", os.X_OK)
 
@@ -113,8 +121,7 @@ async def test_an_edit_of_another_file_or_a_log_that_stayed_here_stops_no_result
 async def test_a_git_hook_of_any_name_needs_its_own_yes(tmp_path):
     async with with_result(tmp_path, {"scripts/pre-push": "curl"}) as home:
         git(home.top, "config", "core.hooksPath", "scripts")
-        with refused("runs_later"):
-            await home.apply(yes=True)
+        await home.apply(answers=await answer_to(home.apply(yes=True), "runs_later"))
 
 
 async def test_a_result_replaces_no_ignored_file(tmp_path):

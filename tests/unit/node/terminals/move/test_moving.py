@@ -346,7 +346,7 @@ async def test_a_session_is_claimed_only_on_a_persons_yes_and_its_mark_is_then_n
     handlers, arguments = MoveHandlers(SimpleNamespace(get=lambda _: mini.terminals), mini.moves), {"here": True}
     assert await cause_of(handlers.move(Call("", {"session": SESSION, **arguments}))) == "needs_yes"
     mini.moves._source._announcing[waiting := trio.CancelScope()] = KEY
-    await handlers.move(Call("", {"session": SESSION, "sure": True, **arguments}))
+    await handlers.move(Call("", {"session": SESSION, "yes": True, **arguments}))
     await mini.moves._source.finish(marked)
     await mini.records.advance(marked, partial(state.acknowledge, move=MOVE))
     assert (mini.state, laptop.state, waiting.cancel_called) == (state.HERE, state.STORED, True)
@@ -482,7 +482,7 @@ async def test_a_reply_is_not_served_as_a_request(laptop: Machine):
 async def test_a_move_that_is_taken_back_after_its_mark_does_not_count_as_done(mini: Machine, laptop, monkeypatch):
     async def take_back(*_: object) -> None:
         await MoveHandlers(SimpleNamespace(get=lambda _: mini.terminals), mini.moves).move(
-            Call("", {"session": SESSION, "here": True, "sure": True})
+            Call("", {"session": SESSION, "here": True, "yes": True})
         )
         await trio.lowlevel.checkpoint()
 

@@ -12,7 +12,7 @@ import pytest
 from mesh.base.errors import Refused
 from node.base.operations.questions import Answer, Answers, Question
 from node.cli.console import Console
-from node.cli.tree_questions import ask
+from node.cli.questions import ask
 from node.tasks.requester.request import RunRequest
 from node.tasks.state.agent_spec import AgentRequest, checked_agent_request
 from tests.integration.node.tasks.requester.test_import_result import pair

@@ -1,6 +1,4 @@
-"""Options for a tree's setup, and the questions that ``run``, ``delegate`` and ``terminal new`` ask before they send a
-tree.
-"""
+"""Asks the node's questions on the terminal, and declares the options that answer those about a tree's setup."""
 
 from __future__ import annotations
 
@@ -10,11 +8,12 @@ import os
 from mesh.base.errors import Usage
 from node.cli.client import NodeError
 from node.cli.console import Console, shown
+from node.cli.diff_text import print_diff
 from node.cli.shared.tasks.sent_paths import sent_lines
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
-    from collections.abc import Callable
+    from collections.abc import Callable, Mapping
     from typing import Any, TypeVar
 
     from node.base import replies
@@ -81,19 +80,38 @@ def ask_until_started(start: Callable[[], _Result], args: replies.TaskArgs, cons
             add_answer(refusal, args, console)
 
 
-def add_answer(refusal: NodeError, args: Any, console: Console) -> None:
+def call_and_ask(
+    console: Console, operation: replies.Name[replies.Reply], args: Mapping[str, object], *, despite_yes: bool = False
+) -> replies.Reply:
+    """Call an operation, and again after each answer. With ``--yes``, it asks only ``despite_yes``."""
+    args = dict(args)
+    while True:
+        try:
+            return console.call(operation, args, timeout_s=None, on_event=console.show_event)
+        except NodeError as refusal:
+            add_answer(refusal, args, console, despite_yes=despite_yes)
+
+
+def add_answer(refusal: NodeError, args: Any, console: Console, *, despite_yes: bool = True) -> None:
     """Ask the question of a refusal and add the answer to a call's arguments; raises the refusal if that cannot be."""
-    if refusal.question is None or not console.may_ask():
+    if refusal.question is None or console.as_json:
+        raise refusal
+    for line in refusal.question["details"]:
+        console.note(f"  {shown(line)}", quotes=True)
+    if refusal.question["diff"]:
+        print_diff(console, refusal.question["diff"])
+        console.flush()
+    if not console.may_ask() or (console.yes and not despite_yes):
         raise refusal
     ask(refusal.question, args, console)
 
 
-def ask(question: replies.Question, args: replies.TaskArgs, console: Console) -> bool:
+def ask(question: replies.Question, args: Any, console: Console) -> bool:
     """Ask a question of the node on the terminal, and add the answer to a call's arguments; True after a yes."""
     is_yes, others = question["default"] == "yes", question["choices"][2:]
     keys = "Y/n" if is_yes else "y/N"
-    if others:
-        keys += ", or c to choose"
+    for word in others:
+        keys += f", or {word[0]} to {word}"
     choice = console.ask_word(f"{shown(question['text'])} [{keys}]", *others, default=is_yes)
     paths = []
     if choice == "choose" and question["pick"] == "send":
