@@ -86,7 +86,7 @@ class TaskHandlers:
 
     async def machines(self, call: Call) -> object:
         """List the names of the owner's other machines that can run tasks."""
-        return sorted(one.name for one in self.replica.members() if one.is_in_fleet and not one.is_mere_relay)
+        return sorted(peer.name for peer in self.replica.members() if peer.is_in_fleet and not peer.is_mere_relay)
 
     async def files(self, call: Call) -> replies.CloneFiles:
         """Show or change the answer of a clone."""
@@ -114,7 +114,7 @@ class TaskHandlers:
         if not agent:
             project = read_place(cwd).project or ""
             agent, why = last_agent(project, self.used_agents())
-            if option := next((one for one in ("allow", "budget_usd") if call.args.get(one)), None):
+            if option := next((name for name in ("allow", "budget_usd") if call.args.get(name)), None):
                 agent, why = agent_taking("--" + option.replace("_", "-"), agent, why)
             if not call.args.get("answers"):  # Else the same command has printed it before its question.
                 await call.event(

@@ -1,6 +1,6 @@
 """Decides which files a run gets besides those of its commit. ``submit`` takes these steps, most by ``choose_files``.
 
-1. Load the clone's one stored answer (``clone_answer``), or ask for it (``clone_question``).
+1. Load the clone's one stored answer (``clone_answer``), or ask for it (``clone_question``); check ``recipients``.
 2. Find candidates: ignored files (``folder_search``, ``whole_folder``) and those of ``--with`` (``extra_listing``).
 3. Apply the answer to each path (``file_rule``), and leave out what a calling agent may not read (``agent_files``).
 4. Detect private files (``private_files``), and copies of withheld ones (``withheld_copies``).

@@ -1,4 +1,4 @@
-"""Collects the instructions and settings that go with an agent's task, and the line that names what stays behind."""
+"""Collects the instructions and settings that are sent with an agent's task, and a note on those omitted."""
 
 from __future__ import annotations
 
@@ -188,8 +188,8 @@ def _source_of(context: TaskContext, task: Task, repository: Repository | None, 
 def _inherited_lines(context: TaskContext, task: Task) -> list[str]:
     """List the denials of a terminal's earlier agent, and of the task whose agent starts this one."""
     worked = [*context.store.live(WORKED), *context.store.terminals(WORKED)] if task.agent_caller else []
-    parents = [one for one in worked if one.key.task == task.agent_caller]
-    return [line for one in (task, *parents) for line in load_inheritance(context.folder_of(one.key))]
+    parents = [other for other in worked if other.key.task == task.agent_caller]
+    return [line for owner in (task, *parents) for line in load_inheritance(context.folder_of(owner.key))]
 
 
 async def _store(context: TaskContext, task: Task, config: AgentConfig) -> Task:
@@ -205,7 +205,7 @@ async def _store(context: TaskContext, task: Task, config: AgentConfig) -> Task:
         await step_files.store(context, task, CONFIG, encode(config))
     except OSError as error:
         raise OurFault(f"the agent's settings cannot be stored: {error.strerror}", hint="check the disk") from error
-    offer = ConfigOffer(tuple(one.name for one in config.attached))
+    offer = ConfigOffer(tuple(file.name for file in config.attached))
     spec = replace(task.spec, agent_config=offer)
     if task.state == "queued":  # A terminal that another agent takes over has its tree already.
         spec = replace(spec, denials_id=_denials_id(config.rules))
@@ -265,7 +265,7 @@ def _collect(
     rules += machine_lines(context, origin, source.project, JOB_AGENTS if by_agent else ())
     rules += received_lines(context, origin.top)
     # The agent itself would compare the paths in a command as text.
-    with_paths = [one for one in kind.as_rules(deny) if TREE in with_tree_mark(one.get("command", ""), origin)]
+    with_paths = [rule for rule in kind.as_rules(deny) if TREE in with_tree_mark(rule.get("command", ""), origin)]
     rules += portable_lines(denial_lines([*kind.for_gate(deny), *with_paths]), origin)
     for other in JOB_AGENTS:
         if other != agent and (source.is_job or by_agent):
@@ -304,7 +304,7 @@ class _Blobs:
         if path not in self.known:
             root, skills, rest = path.partition("/skills/")
             skill = f"{root}{skills}{rest.partition('/')[0]}/"
-            self._fetch([path, *(one for one in self.entries if skills and one.startswith(skill) and one != path)])
+            self._fetch([path, *(name for name in self.entries if skills and name.startswith(skill) and name != path)])
         return self.known[path]
 
     def _fetch(self, paths: list[str]) -> None:

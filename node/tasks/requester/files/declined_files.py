@@ -75,7 +75,7 @@ async def check_files(
 
 
 async def in_tree(context: TaskContext, task: Task, repository: Repository, paths: Collection[str]) -> list[str]:
-    """List the files of a task's tree that a no to some paths keeps here; raises GitFailed or Refused."""
+    """List the files of a task's tree that some declined paths withhold; raises GitFailed or Refused."""
     paths = [path for path in paths if not path.startswith("../")]
     if not (paths and task.spec.tree):
         return []
@@ -170,7 +170,7 @@ async def _beside_tree(
     for place, findings in found.items():
         path = places[place]
         roots = [path, *(f"{folder}/" for folder in parents(path))]
-        if any(allowed.isdisjoint(mark_of(root, one.secret, key) for root in roots) for one in findings):
+        if any(allowed.isdisjoint(mark_of(root, finding.secret, key) for root in roots) for finding in findings):
             declined.append(path)
     return declined
 

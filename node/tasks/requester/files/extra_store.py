@@ -98,7 +98,7 @@ async def _store_new(git: Git, mirror: Mirror, listing: Listing, record: Path, s
     with tempfile.TemporaryDirectory(prefix="with-", dir=scratch) as folder:
         repo, settled_ns = Path(folder, "repo"), time.time_ns() - SETTLED_NS
         make_bare(repo, sha256=False, alternates=[mirror.objects])
-        stored = {piece_id for one in known.values() for piece_id in one.split()[1:]}
+        stored = {piece_id for entry in known.values() for piece_id in entry.split()[1:]}
         as_they_are = await trio.to_thread.run_sync(_find_incompressible, listing, ids)
         if as_they_are:
             await import_blobs(git, repo, _blobs(listing, times, as_they_are, ids, stored), compress=False)
@@ -205,4 +205,4 @@ def _entries(path: str, mode: int, ids: str) -> str:
     git_mode = "100755" if mode & stat.S_IXUSR else "100644"
     if not piece_ids:
         return f"{git_mode} {file_id}\t{name}\0"
-    return "".join(f"{git_mode} {one}\t{piece_path(name, file_id, number)}\0" for number, one in enumerate(piece_ids))
+    return "".join(f"{git_mode} {id_}\t{piece_path(name, file_id, number)}\0" for number, id_ in enumerate(piece_ids))

@@ -1,6 +1,6 @@
-"""Decides which of the person's members may receive work: those that they trust, and those that got a yes to that.
+"""Decides which of the user's machines may receive work: the trusted ones, and those approved for that.
 
-A clone's yes to its folder lists machines, and counts as such a yes for that clone's tasks and jobs until a no.
+Approving a clone's ignored files for a machine also approves it for that clone's tasks and jobs, until it is declined.
 """
 
 from __future__ import annotations
