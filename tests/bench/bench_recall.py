@@ -49,13 +49,12 @@ def write_sessions(conversation: dict[str, Any], folder: Path) -> Connection:
 
 
 async def best_five(scanner: scan.Scanner, index: Connection, text: str) -> dict[str, list[str]]:
-    exact = await scanner.search(AskSearch(text, 5, None, 0, TIME_MS_MAX))
-    ranked = await scanner.search(AskSearch(text, 5, None, 0, TIME_MS_MAX, question_terms(text)))
+    found = await scanner.search(AskSearch(text, 5, None, 0, TIME_MS_MAX, question_terms(text), 1, 5))
     words = re.findall(r"\w+", text.lower())
     query = " OR ".join(f'"{word}"' for word in set(words) - stop_words(words))
     return {
-        "all words": [hit.session.session for hit in exact.hits],
-        "with ranking": [hit.session.session for hit in exact.hits or ranked.hits],
+        "all words": [hit.session.session for hit in found.hits],
+        "with ranking": [hit.session.session for hit in found.hits or found.ranked],
         "SQLite": [name for (name,) in index.execute("SELECT name FROM sessions(?) ORDER BY rank LIMIT 5", (query,))],
     }
 

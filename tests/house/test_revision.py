@@ -32,7 +32,7 @@ from tests.support.message_shapes import (
     with_nested,
 )
 
-DIGESTS = {12: "d7474e49f936485f"}
+DIGESTS = {12: "5e291e18719d2c3c"}
 """The digest of all message shapes at each ``REVISION``."""
 
 NEVER_SENT = (

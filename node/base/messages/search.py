@@ -22,7 +22,7 @@ _TERMS = Count(4 * QUERY_BYTES_MAX)
 
 @dataclass(frozen=True, slots=True)
 class Counts:
-    """What BM25 needs. ``terms`` has each term's occurrences in one session; in totals, the sessions that have it."""
+    """What BM25 needs. ``terms`` has the messages of one session with each term; in totals, the sessions."""
 
     sessions: _Number = 0
     length: _Number = 0
@@ -31,12 +31,12 @@ class Counts:
 
 @dataclass(frozen=True, slots=True)
 class AskSearch:
-    """Request for a search; the answer is a :class:`Hit` for each session, newest first, and a :class:`SearchEnd`.
+    """Request for a search; the answer is a :class:`Hit` for each session, and a :class:`SearchEnd`.
 
     Attributes:
         project: Only sessions of this project are searched; None for all.
-        terms: If there are any, sessions are ranked by them for ``within_ms``, and the best come first.
-        repository: A ranking leaves out the sessions of other repositories, also from its totals.
+        rank_below: With fewer hits than this, the ``ranked_limit`` best sessions for the ``terms`` follow them.
+        repository: The sessions of other repositories are left out, also from the totals.
     """
 
     text: Annotated[str, Size(1, QUERY_BYTES_MAX)]
@@ -45,7 +45,8 @@ class AskSearch:
     since_ms: _Time
     until_ms: _Time
     terms: Annotated[tuple[Annotated[str, Size(1, 64)], ...], _TERMS] = ()
-    within_ms: _Time = TIME_MS_MAX
+    rank_below: _Number = 0
+    ranked_limit: Annotated[int, Range(0, HITS_MAX)] = 0
     repository: Annotated[str, Size(0, 64)] = ""
 
 
@@ -55,6 +56,7 @@ class Hit:
 
     Attributes:
         by_person: It is a prompt, and no reply.
+        counts: Those of a ranked session; else empty.
         rewound: The person has gone back to before it.
     """
 

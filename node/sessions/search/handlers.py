@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import time
 from collections.abc import Callable, Iterable
 from dataclasses import dataclass, replace
 from typing import Any
@@ -43,9 +42,7 @@ from node.sessions.transcripts.store import Key
 
 HITS = 20
 RANKED = 5
-RANKING_S_MIN = 2.0
-"""A ranking gets the rest of the search's time, but at least this, since one silent machine uses up all of it."""
-ANSWER_S = SEARCH_S + 4
+ANSWER_S = SEARCH_S + 10
 """Time that another machine has for its part of a search; then it is named as not heard."""
 
 
@@ -62,56 +59,41 @@ class SearchHandlers:
         """Answer another machine; the table of purposes admits only the owner's."""
         check_trusted(incoming, self.replica, self.rights())
         found = await self.scanner.search(request_of(incoming, SEARCH_MESSAGES, AskSearch))
-        await Conversation(incoming.channel, SEARCH_MESSAGES).send(*found.hits, found.end)
+        await Conversation(incoming.channel, SEARCH_MESSAGES).send(*found.hits, *found.ranked, found.end)
 
     async def search(self, call: Call) -> object:
         """Return the sessions in which the words were said last; to an agent only those of its own project."""
         request, machines = _request(call), self._machines(call)
         words = words_of(request.text)
-        end_s = time.monotonic() + SEARCH_S
+        own = set(sessions_of(self.scanner.conversations.watcher, call.agent)) if call.agent else set()
+        wanted = call.optional_integer("limit", low=1, high=HITS_MAX) or RANKED
+        if terms := question_terms(request.text):
+            # An agent's own session has the words of its search, and takes no other's place.
+            rank_below = min(wanted, RANKED) + len(own)
+            ranked_limit = min(wanted + len(own), HITS_MAX)
+            request = replace(request, terms=terms, rank_below=rank_below, ranked_limit=ranked_limit)
         answers = await ask_all(
             machines if words else (), lambda one: self._ask(one, request), first=[self.replica.me.node]
         )
-        hits = _merged(answers.got, call, request.limit, lambda hit: hit.at_ms)
-        own = set(sessions_of(self.scanner.conversations.watcher, call.agent)) if call.agent and hits else set()
-        found = {(hit["agent"], hit["session"]) for hit in hits}
-        count = len(found - own)
-        room = (call.optional_integer("limit", low=1, high=HITS_MAX) or RANKED) - count
-        to_rank = [machine for machine, _ in answers.got] if count < RANKED and room > 0 else []
+        hits = _merged([(machine, found.hits) for machine, found in answers.got], call, lambda hit: hit.at_ms)
+        hits = hits[: request.limit]
+        listed = {(hit["agent"], hit["session"]) for hit in hits}
+        skipped = listed | own if listed else set()
+        count = len(listed - own)
+        totals = added([found.end.totals for _, found in answers.got])
+        best = _merged(
+            [(machine, found.ranked) for machine, found in answers.got], call, lambda hit: score(hit.counts, totals)
+        )
+        ranked = [hit for hit in best if (hit["agent"], hit["session"]) not in skipped]
         refusals = [one for one in answers.missing if isinstance(one.error, Refused)]
         gaps = [row for machine, one in answers.got for row in _left_out(machine, one.end)]
         gaps += [_gap(one.member, "refused", one.sentence("it")) for one in refusals]
         return {
             "hits": hits,
-            **await self._rank(to_rank, call, replace(request, limit=room), end_s, found | own),
+            "ranked": ranked[: wanted - count] if count < RANKED else [],
             "words": words,
             "unheard": [one.member.name for one in answers.missing if one not in refusals],
             "partial": gaps,
-        }
-
-    async def _rank(
-        self, machines: list[Member], call: Call, request: AskSearch, end_s: float, skipped: set[Key]
-    ) -> dict[str, object]:
-        """Return the best sessions, scored by the totals of all machines, and what was left out."""
-        room = request.limit
-        request = replace(
-            request,
-            limit=min(room + len(skipped), HITS_MAX),
-            terms=question_terms(request.text),
-            within_ms=int(1_000 * max(end_s - time.monotonic(), RANKING_S_MIN)),
-            repository=call.agent.repository if call.agent else "",
-        )
-        able = machines if request.terms else []
-        answers = await ask_all(able, lambda machine: self._ask(machine, request), first=[self.replica.me.node])
-        totals = added([answer.end.totals for _, answer in answers.got])
-        gaps = [(missing.member, "unheard", "did not send its best sessions") for missing in answers.missing]
-        for machine, answer in answers.got:
-            if answer.end.stopped_ms is not None:
-                gaps.append((machine, "time", "ran out of time while ranking; search again, or narrow the search"))
-        best = _merged(answers.got, call, request.limit, lambda hit: score(hit.counts, totals))
-        return {
-            "ranked": [hit for hit in best if (hit["agent"], hit["session"]) not in skipped][:room],
-            "unranked": [{"name": who.name, "reason": why, "text": f"{who.label} {text}"} for who, why, text in gaps],
         }
 
     def _machines(self, call: Call) -> list[Member]:
@@ -126,14 +108,16 @@ class SearchHandlers:
         if member.node == self.replica.me.node:
             return await self.scanner.search(request)
         hits: list[Hit] = []
+        ranked: list[Hit] = []
         async with open_request(
             self.channels, member, PURPOSE_SEARCH, SEARCH_MESSAGES, request, wait_s=ANSWER_S
         ) as conversation:
             while not isinstance(message := await conversation.receive(), SearchEnd):
-                if not isinstance(message, Hit) or len(hits) == request.limit:
+                if isinstance(message, Hit):
+                    (ranked if message.counts.sessions else hits).append(message)
+                if not isinstance(message, Hit) or len(hits) > request.limit or len(ranked) > request.ranked_limit:
                     raise PeerFault(f"{member.name} sent an invalid answer to a search")
-                hits.append(message)
-        return Found(hits, message)
+        return Found(hits, message, ranked)
 
 
 def _request(call: Call) -> AskSearch:
@@ -153,23 +137,22 @@ def _request(call: Call) -> AskSearch:
         project,
         since_ms or 0,
         TIME_MS_MAX if until_ms is None else until_ms,
+        repository=call.agent.repository if call.agent else "",
     )
 
 
-def _merged(
-    got: Iterable[tuple[Member, Found]], call: Call, limit: int, rank: Callable[[Hit], float]
-) -> list[dict[str, Any]]:
+def _merged(got: Iterable[tuple[Member, list[Hit]]], call: Call, rank: Callable[[Hit], float]) -> list[dict[str, Any]]:
     """Merge the hits; a session that was moved is on two machines, and counts where it went on."""
     hits = [
         (hit, machine)
         for machine, found in got
-        for hit in found.hits
+        for hit in found
         if call.may_read(hit.session.project, hit.session.repository)
     ]
     rows: dict[Key, dict[str, Any]] = {}
     for hit, machine in sorted(hits, key=lambda one: (-rank(one[0]), -one[0].session.last_ms)):
         rows.setdefault((hit.session.agent, hit.session.session), _row(hit, machine))
-    return list(rows.values())[:limit]
+    return list(rows.values())
 
 
 def _row(hit: Hit, machine: Member) -> dict[str, Any]:

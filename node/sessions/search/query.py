@@ -9,7 +9,7 @@ from __future__ import annotations
 import re
 import unicodedata
 from bisect import bisect_right
-from collections.abc import Callable, Iterable, Iterator
+from collections.abc import Iterable, Sequence
 from dataclasses import dataclass, replace
 from itertools import dropwhile
 
@@ -24,8 +24,6 @@ from node.sessions.transcripts.transcript_state import Redact
 BEFORE_CHARS = 30
 SNIPPET_CHARS = 160
 """Characters of the excerpt in a hit of ``session search``; the rest of the message is left out."""
-HELD_MAX = 64
-"""Messages that may match and wait to be redacted; then the newest one that does match replaces them."""
 
 _INSERTED = re.compile("|".join([*map(re.escape, sorted(PLACEHOLDERS)), "~", "…"]))
 """Insertions of redaction: placeholders, the sign of a home folder, and that of a cut."""
@@ -41,6 +39,11 @@ def _folded(text: str) -> str:
     return folded.replace("\N{LATIN SMALL LETTER DOTLESS I}", "i").replace("i\N{COMBINING DOT ABOVE}", "i")
 
 
+def folded_text(text: str) -> str:
+    """Fold a text that is not redacted; it then has all the words that its redacted form has."""
+    return _folded(visible(text))
+
+
 def searchable(text: str) -> str:
     """Fold a redacted text, and remove what redaction has put in."""
     return _folded(_INSERTED.sub(" ", text))
@@ -53,20 +56,17 @@ def words_of(text: str) -> list[str]:
     return [word for word in words if word]
 
 
-def line_filter(words: list[str]) -> Callable[[bytes], bool]:
-    """Make a test of whether a line of JSON may have a text with all the words, which is cheaper than parsing it."""
-    pieces = sorted((piece.encode() for word in words for piece in _ESCAPED.split(word)), key=len, reverse=True)
-
-    def may_match(line: bytes) -> bool:
-        if all(map(line.lower().__contains__, pieces)) or b"\\u" in line:
-            return True
-        return not line.isascii() and _may_change(line.translate(None, _ASCII).decode(errors="replace"))
-
-    return may_match
+def longest_pieces(words: list[str], count: int) -> list[str]:
+    """Return the longest parts of some words that JSON spells as they are."""
+    pieces = {piece for word in words for piece in _ESCAPED.split(word) if piece}
+    return sorted(pieces, key=lambda piece: (-len(piece), piece))[:count]
 
 
-def _may_change(characters: str) -> bool:
-    """Return whether the characters beyond ASCII of a text can make it fold to more than its lower case in ASCII."""
+def may_change(line: bytes) -> bool:
+    """Return whether the characters beyond ASCII of a line can make it fold to more than its lower case in ASCII."""
+    if line.isascii():
+        return False
+    characters = line.translate(None, _ASCII).decode(errors="replace")
     return _folded(strip_hidden(characters)) != characters or any(map(unicodedata.combining, characters))
 
 
@@ -111,15 +111,14 @@ class Message:
         return "$ " * self.is_command + redacted_prose(self.text, redact, is_command=self.is_command)
 
 
-def each_message(rows: Iterable[Row], at_ms: int, *, commands: bool = False) -> Iterator[Message]:
-    """Yield a conversation's messages; ``at_ms`` is their time until an event states one."""
-    for row in rows:
-        at_ms = at_ms if row.at_ms is None else row.at_ms
-        for text in prose_in(row):
-            yield Message(at_ms, row.kind is Kind.PROMPT, text)
-        for call in row.calls:
-            if commands and call.tool.lower() in SHELL_TOOLS:
-                yield Message(at_ms, False, call.subject, is_command=True)
+def messages_of(row: Row, at_ms: int, *, commands: bool) -> list[Message]:
+    """Return the messages of an event; ``at_ms`` is their time if it states none."""
+    at_ms = at_ms if row.at_ms is None else row.at_ms
+    messages = [Message(at_ms, row.kind is Kind.PROMPT, text) for text in prose_in(row)]
+    for call in row.calls:
+        if commands and call.tool.lower() in SHELL_TOOLS:
+            messages.append(Message(at_ms, False, call.subject, is_command=True))
+    return messages
 
 
 def excerpt(message: Message, terms: list[str], redact: Redact) -> Message:
@@ -129,22 +128,13 @@ def excerpt(message: Message, terms: list[str], redact: Redact) -> Message:
     return replace(message, text=next(filter(None, snippets), ""))
 
 
-def last_match(rows: Iterable[Row], words: list[str], period_ms: range, at_ms: int, redact: Redact) -> Message | None:
-    """Return a redacted excerpt of the last message of a conversation that has all the words and lies in a period."""
-    held: list[Message] = []
-    found = None
-    for message in each_message(rows, at_ms):
-        if message.at_ms in period_ms and _has_all(_folded(visible(message.text)), words):
-            held.append(message)
-        if len(held) >= HELD_MAX:
-            found, held = _last_redacted(held, words, redact) or found, []
-    return _last_redacted(held, words, redact) or found
-
-
-def _last_redacted(messages: list[Message], words: list[str], redact: Redact) -> Message | None:
-    for one in reversed(messages):
-        if (snippet := snippet_of(one.redacted(redact), words)) is not None:
-            return replace(one, text=snippet)
+def last_match(messages: Sequence[Message], words: list[str], redact: Redact) -> Message | None:
+    """Return a redacted excerpt of the last prompt or reply that has all the words."""
+    for message in reversed(messages):
+        if message.is_command or not _has_all(folded_text(message.text), words):
+            continue
+        if (snippet := snippet_of(message.redacted(redact), words)) is not None:
+            return replace(message, text=snippet)
     return None
 
 

@@ -95,7 +95,7 @@ def test_words_and_options_choose_the_hits(world: World) -> None:
 def test_without_a_hit_the_best_sessions_of_all_machines_are_shown_but_not_piped(world: World) -> None:
     question = "When did we grep for a walrus among the pelicans?"
     answer = world.laptop.ask("session", "search", question)
-    assert (answer["hits"], answer["unranked"], len(answer["ranked"])) == ([], [], 3)
+    assert (answer["hits"], answer["partial"], len(answer["ranked"])) == ([], [], 3)
     assert (answer["ranked"][0]["session"], answer["ranked"][0]["snippet"]) == (OLD, "$ grep walrus")
     done = world.laptop.run("session", "search", question)
     assert done.out == ""
@@ -105,7 +105,7 @@ def test_without_a_hit_the_best_sessions_of_all_machines_are_shown_but_not_piped
     for text in ("pelicans", "???", KEY[-8:]):
         assert world.laptop.ask("session", "search", "--", text)["ranked"] == []
     longest = "".join(map(chr, range(0x4E00, 0x4E00 + 340)))
-    assert world.laptop.ask("session", "search", longest)["unranked"] == []
+    assert world.laptop.ask("session", "search", longest)["partial"] == []
 
 
 def test_few_hits_are_filled_up_but_not_in_a_pipe(world: World) -> None:

@@ -633,9 +633,6 @@ class Search(TypedDict):
     unheard: list[str]
     hits: Annotated[list[Hit], "The last matching message of each session, newest first."]
     ranked: NotRequired[Annotated[list[Hit], "With fewer than five hits, other sessions, best first."]]
-    unranked: NotRequired[
-        Annotated[list[shape(name=str, reason=str, text=str)], "Its gaps, with the reason `time` or `unheard`."]
-    ]
     partial: Annotated[
         list[shape(node=str, name=str, reason=str, text=str, until=str | None)],
         "Incomplete searches, with the reason `time`, `loading`, `unreadable` or `refused`. `--until` continues one.",

@@ -25,7 +25,10 @@ class _Sessions(SessionsPart):
     gate_ends_silently = True
     version_start = rb'"sessionId":"[^"]{1,128}","version":"'
     unsaved_option = "--no-session-persistence"
-    command_mark = b'"name":"Bash"'
+    message_mark = (
+        rb'"text" ?: ?"|"message" ?: ?\{[^{\[\n]*"content" ?: ?"|"name" ?: ?"Bash"|"queued_command"'
+        rb'|"hookAdditionalContext"'
+    )
     retention = ("cleanupPeriodDays", 30)
     status_folder = "sessions"
     command_pattern = r"/shell-snapshots/|pwd -P >"
@@ -39,6 +42,7 @@ class _Sessions(SessionsPart):
     sidecar_of = staticmethod(transcript.sidecar_of)
     parse_sidecar = staticmethod(transcript.parse_sidecar_untrusted)
     lacks_prose = staticmethod(transcript.lacks_prose)
+    lacks_message = staticmethod(transcript.lacks_message)
     parse_status = staticmethod(transcript.parse_note_untrusted)
 
     def prompt_link(self, line: bytes) -> PromptLink | None:

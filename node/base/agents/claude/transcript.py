@@ -116,6 +116,13 @@ def lacks_prose(line: bytes) -> bool:
     return line.rfind(_RECORD, 1) < 0
 
 
+def lacks_message(line: bytes) -> bool:
+    """Return whether a line surely has no prompt, reply or call, without parsing it."""
+    is_result = line.find(b'"tool_use_id"', 0, 1_024) >= 0
+    is_progress = line.find(b'"type":"progress"', 0, 512) >= 0
+    return (is_result or is_progress or _BOOKKEEPING.match(line) is not None) and lacks_prose(line)
+
+
 def parse_line_untrusted(line: bytes) -> Row | None:
     """Parse one line of a transcript.
 

@@ -51,7 +51,10 @@ class _Sessions(SessionsPart):
     owner_of = staticmethod(transcript.owner_of)
     sidecar_of = staticmethod(transcript.sidecar_of)
     parse_sidecar = staticmethod(transcript.parse_sidecar_untrusted)
-    command_mark = b'_call"'
+    message_mark = (
+        rb'"type" ?: ?"(?:UserMessage|AgentMessage|Plan|HookPrompt|user_message|agent_message'
+        rb'|function_call|custom_tool_call|local_shell_call)"'
+    )
     lacks_prose = staticmethod(transcript.lacks_prose)
     hooked_tools = ("Bash", "exec_command", "shell", "shell_command", "apply_patch")
     """Tools that fire a hook in every version; scripts, plans and searches do not."""

@@ -16,6 +16,7 @@ class _Sessions(SessionsPart):
     depth = 1
     starts_with_prompt = True
     version_start = rb'"copilotVersion":"'
+    message_mark = rb'"(?:user|assistant)\.message"'
     keeps_open = True
     process_prefix = "copilot"
     owner_variable = "COPILOT_AGENT_SESSION_ID"  # MCP servers have it too, but lead no session.

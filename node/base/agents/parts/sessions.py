@@ -187,8 +187,8 @@ class SessionsPart:
     """The tokens of a reply are written only when its tool calls have ended."""
     knows_prices = False
     """The agent states the cost of each reply from its own list of prices, or none if it has no price."""
-    command_mark = b""
-    """Stands near the start of each line that has a shell command and lacks prose."""
+    message_mark = b""
+    """Pattern that each line with a prompt, a reply or a shell command matches; without one, a search parses all."""
     retention: tuple[str, int] | None = None
     """The key in its ``settings.json`` for the days after which it deletes a conversation, and the default."""
     unsaved_option = ""
@@ -226,6 +226,10 @@ class SessionsPart:
 
     def lacks_prose(self, line: bytes) -> bool:
         """Tell cheaply that a line has no prompt, reply or title, to speed up a search; False if that is not sure."""
+        return False
+
+    def lacks_message(self, line: bytes) -> bool:
+        """Tell cheaply that a line has no prompt, reply or shell command although it matches ``message_mark``."""
         return False
 
     def skimmer(self, left_out: LeftOut, count: Callable[[TokenUsage], None]) -> Skimming | None:

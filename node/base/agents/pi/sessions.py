@@ -14,6 +14,7 @@ class _Sessions(SessionsPart):
     id_chars = 13  # An id begins with the time.
     knows_prices = True
     unsaved_option = "--no-session"
+    message_mark = rb'"role" ?: ?"(?:user|assistant)"'
     by_folder = True
     process_name = "pi"
     owner_variable = "PI_SESSION_ID"

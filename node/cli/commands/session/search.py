@@ -58,8 +58,6 @@ def _print_found(console: Console, found: Any) -> None:
         console.note("nothing was searched for: secrets and personal data are left out of conversations")
     elif not hits:
         console.note("no prompt or reply has all these words")
-    for gap in found.get("unranked", []):
-        console.note(shown(gap["text"]))
     if hits:
         console.note(f"to read one: hivemesh session show {shown(quote(hits[0]['session'][:ID_CHARS]))}")
 

@@ -78,7 +78,7 @@ class SearchPane(Pane):
         hits = exact + ranked
         count = f"{'the first ' * (len(exact) >= HITS_MAX)}{counted(len(exact), 'hit')} for " * bool(found)
         self.set_title("Find", ("not all words matched; best for " if ranked and not exact else count) + text)
-        gaps = [gap["text"] for gap in found["partial"] + found.get("unranked", [])] if found else []
+        gaps = [gap["text"] for gap in found["partial"]] if found else []
         self.set_trouble(self.unheard_note(found["unheard"], "conversations") or ". ".join(gaps) if found else "")
         if found:
             empty = "no conversation has these words"

@@ -39,6 +39,6 @@ export function foundView(text, chosen) {
   const body = () => problem(error) ?? hitList(value, chosen);
   return [
     h("section.panel.list", h("h2.group", "In conversations"), version === text ? body() : loading()),
-    version === text && !error && [unheard(value.unheard, "conversations"), [...value.partial, ...value.unranked].map((one) => h("p.hint", `${one.text}.`))],
+    version === text && !error && [unheard(value.unheard, "conversations"), value.partial.map((one) => h("p.hint", `${one.text}.`))],
   ];
 }

@@ -5,10 +5,10 @@ from __future__ import annotations
 import json
 import os
 import random
+import tempfile
 from collections.abc import Iterator
 from contextlib import closing
 from dataclasses import replace
-from functools import partial
 from pathlib import Path
 from typing import Any
 
@@ -20,17 +20,17 @@ from hypothesis import strategies as st
 from hive.redaction.redact import redact
 from mesh.base.clock import read_clock
 from mesh.base.db import Connection, Database
-from node.base.agents.formats import sessions_of
-from node.base.agents.transcript import Kind, Row
 from node.base.messages.search import AskSearch, Counts, SearchEnd
 from node.base.messages.sessions import PARTS_MAX, TIME_MS_MAX
-from node.sessions.conversations import Conversations
-from node.sessions.search import ranking, scan
-from node.sessions.search.query import HELD_MAX, last_match, line_filter, snippet_of, words_of
-from node.sessions.search.scan import Found, ProseLines, Scanner
-from node.sessions.show.turns import prose_in, redacted_prose
+from node.sessions.conversations import Conversations, Source
+from node.sessions.search import candidates, ranking, scan
+from node.sessions.search.candidates import Finder, Transcript
+from node.sessions.search.query import Message, messages_of, snippet_of, words_of
+from node.sessions.search.scan import Found, Scanner
+from node.sessions.search.search import Search
+from node.sessions.show.turns import redacted_prose
 from node.sessions.transcripts import ingest, store
-from node.sessions.transcripts.reader import each_row, zstd
+from node.sessions.transcripts.reader import zstd
 from node.sessions.watcher import Watcher
 from tests.support.fakes.transcripts import START_MS, Claude, Codex
 from tests.support.homes import AGENTS, recorded
@@ -39,11 +39,19 @@ TOKEN = "ghp_" + "a1B2c3D4e5F6" * 3
 WHOLE = SearchEnd(None, 0, loading=False)
 
 
-def snippet(query: str, *messages: str) -> str | None:
-    words = words_of(query)
-    kept = [text for text in messages if line_filter(words)(json.dumps(text, ensure_ascii=False).encode())]
-    found = last_match([Row(Kind.REPLY, text=text) for text in kept], words, range(10), 0, redact)
-    return found.text if found else None
+def whole(agent: str, path: Path) -> Transcript:
+    return Transcript(Source(agent, [str(path)]), range(TIME_MS_MAX), 0)
+
+
+def snippet(query: str, *messages: str, escaped: bool = False) -> str | None:
+    made = Claude("s")
+    for text in messages:
+        made.reply(text)
+    made.lines = [json.dumps(json.loads(line), ensure_ascii=escaped) for line in made.lines]
+    search: Search[None] = Search(AskSearch(query, 1, None, 0, TIME_MS_MAX), redact, lambda: None)
+    with tempfile.TemporaryDirectory() as folder:
+        search.add(None, whole("claude", made.write(Path(folder))))
+    return search.hits[0].message.text if search.hits else None
 
 
 @pytest.mark.parametrize(
@@ -60,10 +68,13 @@ def snippet(query: str, *messages: str) -> str | None:
         ('a.*b (x "y" \\d %_ -z OR', 'a.*b (x "y" \\d %_ -z or'),
         ("~/code/shop", "it is in /home/ana/code/shop"),
         ("failed", "fai\x1b[31mled"),
+        ("failed", "f\ba\x7fi\N{SOFT HYPHEN}led"),
+        ("/", "a / b"),
     ],
 )
 def test_case_script_and_signs_are_no_obstacle(query: str, text: str):
     assert snippet(query, text)
+    assert snippet(query, text, escaped=True)
 
 
 def test_all_words_must_be_in_one_message_and_none_is_a_pattern():
@@ -93,10 +104,13 @@ def test_a_result_depends_only_on_the_redacted_text(text: str, from_raw: bool, s
 
 
 def test_secrets_that_match_do_not_push_out_a_hit():
-    assert snippet("a1b2", "row a1b2", *[f"use {TOKEN}"] * (2 * HELD_MAX + 1)) == "row a1b2"
+    assert snippet("a1b2", "row a1b2", *[f"use {TOKEN}"] * 200) == "row a1b2"
 
 
-def test_skipping_lines_loses_no_words(tmp_path: Path):
+@pytest.mark.parametrize("block_bytes", [100, candidates.BLOCK_BYTES])
+def test_skipping_lines_loses_no_message(tmp_path: Path, monkeypatch: pytest.MonkeyPatch, block_bytes: int):
+    monkeypatch.setattr(candidates, "BLOCK_BYTES", block_bytes)
+    monkeypatch.setattr(candidates, "BATCH_BYTES", block_bytes)
     recorded(tmp_path)
     made = Claude("odd")
     for _ in range(2):
@@ -106,14 +120,37 @@ def test_skipping_lines_loses_no_words(tmp_path: Path):
     made.prompt('{"type":"progress","content":[{"type":"tool_result"}]}')
     blocks = [{"type": "thinking", "thinking": "x" * 2_000}, {"type": "text", "text": "after thinking"}]
     made.add("assistant", message={"role": "assistant", "content": blocks})
-    odd = made.write(tmp_path / "claude")
-    for agent in ("claude", "codex"):
+    made.write(tmp_path / "claude")
+    finder = Finder([b"."], lambda: None)
+    for agent in AGENTS:
         for path in (tmp_path / agent).rglob("*.jsonl"):
-            read = partial(ProseLines().read, lacks_prose=sessions_of(agent).lacks_prose)
-            every, kept, again = (list(each_row(agent, str(path), one)) for one in (None, read, read))
-            assert again == kept
-            assert [text for row in kept for text in prose_in(row)] == [text for row in every for text in prose_in(row)]
-            assert path != odd or [sum(len(row.results) for row in rows) for rows in (kept, every)] == [0, 1]
+            transcript = whole(agent, path)
+            every = [message for row in transcript.source.rows() for message in messages_of(row, 0, commands=True)]
+            kept = [one for batch in finder.each_batch(transcript) for one in batch.candidates]
+            assert [message for one in kept for message in one.messages()] == every
+
+
+def test_the_lines_around_one_that_is_too_long_are_searched(monkeypatch: pytest.MonkeyPatch):
+    monkeypatch.setattr(candidates, "BLOCK_BYTES", 300)
+    monkeypatch.setattr(candidates, "LINE_BYTES_MAX", 2_000)
+    found = [snippet(word, "before", "within " * 900, "after") for word in ("before", "within", "after")]
+    assert found == ["before", None, "after"]
+
+
+@pytest.mark.parametrize(
+    "text",
+    [
+        "retry retries hoping possibility possibly using ties dying agreed sizing y e",
+        'MockClock HTTPServer2go snake_case fooBar_baz x\ny\tz "key": 3rd',
+        "ÜBER Größe ﬁle ปัดเศษราคาขึ้น 价格舍入 가격이 Mock\N{SOFT HYPHEN}Clock",
+    ],
+)
+def test_each_term_of_a_text_matches_its_pattern(text: str):
+    for word in (text, *text.split()):
+        terms = sorted(set(ranking.text_terms(word)))
+        finder = Finder([*map(ranking.term_pattern, terms)], lambda: None)
+        found = finder.found_in(Message(0, True, word))
+        assert [term for number, term in enumerate(terms, 1) if number not in found] == []
 
 
 @pytest.fixture
@@ -211,8 +248,9 @@ async def test_a_quick_search_takes_a_whole_step(scanner: Scanner):
 async def rank(scanner: Scanner, text: str, **options: Any) -> Found:
     while (await scanner.conversations.watcher.scan_once()).more:
         pass
-    request = AskSearch(text, 20, None, 0, TIME_MS_MAX, ranking.question_terms(text))
-    return await scanner.search(replace(request, **options))
+    request = AskSearch(text, 20, None, 0, TIME_MS_MAX, ranking.question_terms(text), 21, 20)
+    found = await scanner.search(replace(request, **options))
+    return Found(found.ranked, found.end)
 
 
 def write_prompts(folder: Path, session: str, *texts: str) -> Path:
@@ -265,6 +303,7 @@ async def test_no_count_of_a_ranking_depends_on_a_secret(scanner: Scanner, tmp_p
         made.call("Bash", {"command": f"deploy --password={secret}"})
         made.call("Bash", {"command": "x " * 985 + f"https://ana:{secret}/past-the-cut@host/"})
         made.write(tmp_path / "claude")
+        write_prompts(tmp_path, "only masked", *[f"password={secret}"] * 3)
         answers.append(await rank(scanner, "deploy hunter2secret secret"))
     assert answers[0] == answers[1]
     assert answers[0].hits[0].counts.terms == (2, 0, 0)
@@ -295,15 +334,28 @@ async def test_totals_have_only_the_chosen_project_repository_and_period(scanner
         assert (len(answer.hits), answer.end.totals) == (count, Counts(count, count, (count,)))
 
 
-@pytest.mark.parametrize("bytes_max", [0, ranking.HASHES_BYTES_MAX])
-async def test_a_ranking_follows_a_transcript_whatever_is_remembered(
-    scanner: Scanner, tmp_path: Path, monkeypatch: pytest.MonkeyPatch, bytes_max: int
-):
-    monkeypatch.setattr(ranking, "HASHES_BYTES_MAX", bytes_max)
+async def test_secrets_do_not_lift_a_session_over_a_better_one(scanner: Scanner, tmp_path: Path):
+    write_prompts(tmp_path, "masked", "pelican42x", *["password=pelican42x"] * 3)
+    write_prompts(tmp_path, "better", "pelican42x", "pelican42x", "sand", "sand")
+    assert [hit.session.session for hit in (await rank(scanner, "pelican42x", ranked_limit=1)).hits] == ["better"]
+
+
+def test_only_the_messages_that_decide_a_ranking_are_redacted(tmp_path: Path):
+    redacted = []
+    request = AskSearch("pelican walrus", 5, None, 0, TIME_MS_MAX, ("pelican", "walru"), 5, 1)
+    search: Search[int] = Search(request, lambda text: redacted.append(text) or text, lambda: None)
+    for number in range(150):
+        texts = [f"pelican {number} {turn}" for turn in range(5)] + ["the oldest walrus"] * (number == 149)
+        search.add(number, whole("claude", write_prompts(tmp_path, str(number), *texts)))
+    assert [(match.session, match.message.text) for match in search.best()] == [(149, "the oldest walrus")]
+    assert search.totals().terms == (150, 1)
+    assert len(redacted) < 75
+
+
+async def test_a_ranking_follows_a_transcript(scanner: Scanner, tmp_path: Path):
     for count in (1, 2):
         path = write_prompts(tmp_path, "s", *["pelican"] * count)
         assert [hit.counts.terms for hit in (await rank(scanner, "pelican")).hits] == [(count,)]
-    assert (await rank(scanner, "pelican", within_ms=0)).end.stopped_ms is not None
     path.unlink()
     assert await rank(scanner, "pelican") == Found([], WHOLE)
 

@@ -333,7 +333,7 @@ async def test_the_preview_of_a_dialog_reaches_its_command(sentences: int):
 async def test_a_search_without_a_hit_offers_the_best_sessions():
     hit = {"node": "n", "name": "mini", "agent": "claude", "session": "s1", "title": "Prices", "project": "shop"}
     best = hit | {"at": ago(90_000), "role": "assistant", "snippet": "$ grep round"}
-    answer = {"hits": [], "ranked": [best], "unheard": [], "partial": [], "unranked": [{"text": "box is too old"}]}
+    answer = {"hits": [], "ranked": [best], "unheard": [], "partial": [{"text": "box is too old"}]}
     app = app_of(state_of())
     app.client.answers["session.search"] = lambda _: answer
     async with app.run_test(size=(80, 24)):
