@@ -21,7 +21,7 @@ from node.base.supervisor import Supervisor
 from node.base.system.build import BUILD, IS_TRIAL
 from node.inbox.feature import INBOX
 from node.machines.update.receiver import Receiver, answer_request
-from node.machines.update.restart import forget_restart, reap, take_inherited
+from node.machines.update.restart import forget_restart, note_trial, reap, take_inherited, take_trial_start_ms
 from node.machines.update.sender import Sender
 from node.tasks.feature import TASKS
 from node.tasks.state.start_conditions import Wait
@@ -37,6 +37,9 @@ def _prepare(node: Node, nursery: Supervisor) -> None:
         _restrict(node, nursery)
         return
     forget_restart(node.home)
+    # A trial accepts no task, so an offer that it left unanswered has not run.
+    if trial_start_ms := take_trial_start_ms(node.home):
+        node.get(TASKS).queue.offers_known_since_ms = trial_start_ms
     sender, proposals = node.get(UPDATES), node.get(INBOX).questions
     receiver = Receiver(node, node.home, node.replica, proposals)
     node.wrap(replies.STATUS, partial(_status, receiver))
@@ -63,6 +66,7 @@ def _restrict(node: Node, nursery: Supervisor) -> None:
         node.handlers[name] = refuse
     for brakes in (node.get(TASKS).context.brakes.at_start, node.get(TASKS).context.brakes.at_offer):
         brakes.append(lambda task: Wait("starting", "its node is being updated"))
+    note_trial(node.home, node.get(TASKS).context.started_ms)
     nursery.start_soon(end_with_stdin)
 
 

@@ -99,6 +99,18 @@ def note_restart(home: Home) -> None:
         write_note(_note(home, "inherited"), json.dumps([os.getpid(), *process_table().children(os.getpid())[:50]]))
 
 
+def note_trial(home: Home, started_ms: int) -> None:
+    """Record when this node on trial started, for its parent, which will be the node again."""
+    with suppress(OSError, OurFault):
+        write_note(_note(home, "trial"), json.dumps([os.getppid(), started_ms]))
+
+
+def take_trial_start_ms(home: Home) -> int | None:
+    """Return the start of the trial that this process has just run, if it has."""
+    numbers = _take_note(home, "trial")
+    return numbers[0] if numbers else None
+
+
 def restarting_process(home: Home) -> int | None:
     """Return the process that is about to be the node again, if there is one."""
     with suppress(ValueError, TypeError):

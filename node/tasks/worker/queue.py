@@ -58,6 +58,7 @@ class TaskQueue:
             their host.
         terminal_accepted: Set when a terminal was accepted. It takes no slot; their host starts it.
         settings_changed: Set when the settings were read again.
+        offers_known_since_ms: An earlier offer may have run although it is not on record, as after a restored backup.
     """
 
     def __init__(self, context: TaskContext, inbox: Inbox, prompts: AgentPrompts) -> None:
@@ -68,6 +69,7 @@ class TaskQueue:
         self.check_terminal: Callable[[Task], Awaitable[tuple[str, str] | None]] = _no_terminals
         self.terminal_accepted = Wakeup()
         self.settings_changed = Wakeup()
+        self.offers_known_since_ms = context.started_ms
         self._slots = trio.Lock()
         self._ahead: dict[Key, int] = {}
         self._waits: dict[Key, Wait] = {}

@@ -251,7 +251,7 @@ class TaskServer:
             return self._refuse(fresh, "version", detail)
         if any(attempt.key.attempt > key.attempt for attempt in context.store.attempts(key)):
             return self._refuse(fresh, "superseded", "a newer attempt at this task arrived first")
-        stale = _why_stale(body, context.now_ms(), context.started_ms)
+        stale = _why_stale(body, context.now_ms(), self._queue.offers_known_since_ms)
         if stale is not None:
             return _refusal(fresh, context.now_ms(), *stale)
         refused = self._apply_policy(fresh)[1]

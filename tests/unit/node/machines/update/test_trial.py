@@ -58,3 +58,15 @@ def test_a_note_of_a_restart_whose_process_is_gone_or_is_another_one_says_nothin
     (tmp_path / "run").mkdir()
     (tmp_path / "run/inherited").write_text(note)
     assert "HiveMesh is not running" in call_here(tmp_path, "status")[2]
+
+
+def test_only_the_process_that_ran_a_trial_learns_its_start_and_only_once(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    home = find_home(str(tmp_path / "home"), {})
+    make_home(home)
+    restart.note_trial(home, 1_000)
+    assert restart.take_trial_start_ms(home) is None
+    monkeypatch.setattr(os, "getppid", os.getpid)
+    restart.note_trial(home, 1_000)
+    assert [restart.take_trial_start_ms(home), restart.take_trial_start_ms(home)] == [1_000, None]

@@ -109,6 +109,12 @@ async def test_a_task_that_is_offered_again_starts_once(worker: Worker):
     assert len(worker.started) == 1
 
 
+async def test_an_offer_that_was_made_to_a_version_on_trial_runs_after_it(worker: Worker):
+    trial_start_ms = worker.queue.offers_known_since_ms = worker.context.started_ms - 5_000
+    assert await offer(worker, issued_ms=trial_start_ms - 1) == ("lost", "restarted")
+    assert await offer(worker, issued_ms=trial_start_ms) == ("starting", "")
+
+
 async def test_an_offer_that_may_have_run_before_or_is_too_old_does_not_run(worker: Worker):
     now_ms, hour_ms = worker.context.now_ms(), 3_600_000
     assert await offer(worker, issued_ms=worker.context.started_ms - 1) == ("lost", "restarted")
