@@ -192,7 +192,10 @@ def plan_of(copy: Copy, renames: Renames | None = None) -> Plan:
 def is_back(path: str, saved: str, mode: int) -> bool:
     """Return whether a path has the content of a saved file, and a mode."""
     filecmp.clear_cache()  # It trusts size and time.
-    os.lstat(saved)  # Nothing is changed if a part of the copy is missing.
+    size = os.lstat(saved).st_size  # Nothing is changed if a part of the copy is missing.
+    with suppress(OSError):
+        if os.lstat(path).st_size != size:  # The usual case, which needs no look at each folder above.
+            return False
     if first_obstacle(path) != path or os.lstat(path).st_mode != mode:
         return False
     return os.readlink(path) == os.readlink(saved) if stat.S_ISLNK(mode) else filecmp.cmp(path, saved, shallow=False)

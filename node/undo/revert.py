@@ -11,11 +11,13 @@ import tempfile
 from collections.abc import Mapping, Sequence
 from contextlib import suppress
 from dataclasses import replace
+from functools import cache
 from typing import TYPE_CHECKING, Any
 
 from node.base.projects.work_tree import WorkTree, is_real_folder, is_within
 from node.base.storage.checksummed import read_object, store_object
 from node.base.system.file_writers import Writer
+from node.base.system.files import read_plain
 from node.undo.history import Entry
 from node.undo.in_use import IN_USE, PART_OF_DATABASE, PARTLY_SAVED, PlanGuard
 from node.undo.loss import Deadline, GitError
@@ -45,6 +47,8 @@ WHY_LEFT = {
     PARTLY_SAVED: "the other files of its database are not in this copy",
 }
 """The reasons for which a file is left as it is, with their words for a person."""
+_HASHED_BYTES_MAX = 1 << 20
+"""Size up to which a file is compared with a commit in this process, which is much faster than starting git."""
 
 
 class Reversal:
@@ -62,6 +66,8 @@ class Reversal:
         self._copied = plan_of(entry.copy, entry.renames) if entry.copy else Plan()
         self._done = {followed(path, entry.renames) for path in (read_object(self._log) or {}).get("paths", ())}
         self._checked_out: dict[tuple[str, str], str] = {}
+        self._tops_with_ends: set[str] = set()
+        self._committed_ids = cache(_list_commit)
         self._paths: Sequence[str] = ()
         self._overwrites = False
         self._only_destroyed = False
@@ -255,6 +261,8 @@ class Reversal:
             seconds = self._entry.about.at_ms // 1000
             places = [{"top": self._entry.about.path, "head": f"HEAD@{{{seconds}}}"}]
         for top, head in {place["top"]: place["head"] for place in places if is_within(path, place["top"])}.items():
+            if head and _has_content(path, self._committed_ids(top, head).get(path[len(top) + 1 :], "")):
+                return True
             with suppress(GitError):
                 committed = run_git(top, "rev-parse", f"{head or 'HEAD'}:{path[len(top) + 1 :]}").strip()
                 if os.path.islink(path):
@@ -282,9 +290,23 @@ class Reversal:
         if not is_kept(version):
             return bool(str(present_mark(path)) == version[ID])
         if version[PLACE] == COMMITTED and (path, version[ID]) not in self._checked_out:
-            self._check_out(record, {one: new for one, steps in record.changes.items() if (new := steps[-1]["new"])})
+            if _is_unconverted(path, version):
+                return True
+            self._check_out_ends(record)
         source = self._source(record, name, version)
         return source is not None and is_back(path, *source)
+
+    def _check_out_ends(self, record: Record) -> None:
+        """Check out, all at once, the committed versions that a call has left and that their files do not prove."""
+        if record.top in self._tops_with_ends:
+            return
+        self._tops_with_ends.add(record.top)
+        ends = {}
+        for name, steps in record.changes.items():
+            end = steps[-1]["new"]
+            if end and end[PLACE] == COMMITTED and not _is_unconverted(f"{record.top}/{name}", end):
+                ends[name] = end
+        self._check_out(record, ends)
 
     def _new_path(self) -> str:
         return f"{tempfile.mkdtemp(dir=self._scratch)}/file"
@@ -378,3 +400,23 @@ class Reversal:
                             self.left[path] = STAGED_SINCE
         intended = [name for name in part["intended"] if name in staged]
         self.plan.repositories.append(part | {"staged": staged, "intended": intended})
+
+
+def _list_commit(top: str, head: str) -> dict[str, str]:
+    """Return the id of each file of a commit by its name; empty if git fails."""
+    try:
+        rows = run_git(top, "ls-tree", "-r", "-z", "--full-tree", head).split("\0")[:-1]
+    except GitError:
+        return {}
+    return {name: entry.rpartition(" ")[2] for entry, _, name in (row.partition("\t") for row in rows)}
+
+
+def _has_content(path: str, object_id: str) -> bool:
+    """Return whether a small plain file has exactly the bytes of a git object."""
+    data = read_plain(path, _HASHED_BYTES_MAX + 1) if object_id else None
+    return data is not None and len(data) <= _HASHED_BYTES_MAX and blob_id(data, len(object_id)) == object_id
+
+
+def _is_unconverted(path: str, version: Version) -> bool:
+    """Return whether a file has the mode and the bytes of a committed version, which spares a checkout to compare."""
+    return _has_content(path, version[ID]) and os.lstat(path).st_mode == version[MODE]

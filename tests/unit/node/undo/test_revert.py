@@ -3,12 +3,13 @@
 from __future__ import annotations
 
 from pathlib import Path
+from unittest.mock import Mock
 
 import pytest
 
 from mesh.base.errors import Refused
 from node.base.system import file_writers
-from node.undo import replaceable
+from node.undo import replaceable, revert
 from node.undo.loss import Loss
 from node.undo.outcome import note_outcome
 from node.undo.replaceable import check_replaceable
@@ -138,3 +139,24 @@ def test_nothing_is_replaceable_if_the_search_for_writers_takes_too_long(tmp_pat
     monkeypatch.setattr(replaceable, "find_writers", hang)
     with pytest.raises(Refused, match="were not enough"):
         check_replaceable(str(tmp_path), ["a"])
+
+
+@pytest.mark.parametrize("has_ended", [True, False])
+def test_a_reset_of_many_files_is_told_from_later_work_without_git_for_each(tmp_path, monkeypatch, has_ended):
+    names = [f"{number}.txt" for number in range(20)]
+    make_repository(tmp_path / "shop", dict.fromkeys([*names, "later", "crlf"], "committed\n"))
+    shop = Project(tmp_path, dict.fromkeys([*names, "later", "crlf"], "my work\n"))
+    write(shop.top, {".git/info/attributes": "crlf text eol=crlf\n"})
+    name = shop.begin()
+    git(shop.top, "reset", "-q", "--hard")
+    assert (shop.top / "crlf").read_bytes() == b"committed\r\n"
+    if has_ended:
+        with shop.recorder() as recorder:
+            recorder.finish(name, None)
+    write(shop.top, {"later": "Committed\n"})
+    monkeypatch.setattr(revert, "run_git", run_git := Mock(wraps=revert.run_git))
+    whole = shop.reversal(name.partition("-")[2])
+    whole.plan_whole()
+    assert whole.later_work() == [str(shop.top / "later")]
+    assert run_git.call_count < 10
+    assert not any(path.name in names for path in tmp_path.glob("tmp*/**/*")), "they need no checkout"
