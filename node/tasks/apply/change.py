@@ -27,6 +27,7 @@ from node.base.git.empty_folders import folders_above
 from node.base.git.repository import Repository
 from node.base.system.batch_sync import sync_together
 from node.base.system.files import opened_user_folder
+from node.base.system.remove import remove_parts
 from node.tasks.apply.merge import TreeMerge
 from node.tasks.apply.plan import FileChange, MergePlan, runs_later
 from node.tasks.apply.work_tree import FileChanged, FileStamp, NewFile, SameFiles, WorkTree, fold_case, open_for_writing
@@ -312,6 +313,9 @@ async def write_change(job: TreeChange, folder: Path, undo_dir: Path, command: s
             if paths:
                 await job.merge.export_files(version, paths, Path(stage) / name)
         stopped_at = await trio.to_thread.run_sync(_change, job, Path(stage), folder, undo_dir)
+        # Deleting thousands of files on the event loop would stall the node.
+        with trio.CancelScope(shield=True):
+            await remove_parts(Path(stage), ("before", "after"))
     pairs = [] if job.undo else _case_renames(job.repository, job.plan.changes)
     renames = [(os.fsdecode(old.path), os.fsdecode(new.path)) for old, new in pairs]
     return Written(deleted, ignored, copy, stopped_at, renames)
