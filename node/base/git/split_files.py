@@ -166,7 +166,8 @@ async def _choose(git: Git, sent: Path, large: list[_Edit], before: _Record) -> 
     feed = "".join(f"{one}\n" for edit in large for one in (edit.blob, edit.base) if one).encode()
     listed = await git.run(["cat-file", "--batch-check=%(objectname) %(objectsize)"], git_dir=sent, feed=feed)
     sizes = {blob: int(size) for blob, size in map(str.split, listed.decode().splitlines()) if size.isdigit()}
-    chosen, whole, left_bytes = [], set(), SPLIT_BYTES_MAX
+    chosen: list[_Edit] = []
+    whole, left_bytes = set(), SPLIT_BYTES_MAX
     for edit in large:
         base_bytes = sizes.get(edit.base, 0)
         has_base = base_bytes >= LARGE_FILE_BYTES // 2
