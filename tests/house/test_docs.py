@@ -26,6 +26,7 @@ from node.cli.commands import COMMANDS, command_parser
 from node.cli.commands.help.screens import help_text
 from node.cli.commands.help.texts import all_texts, find_command
 from node.cli.parser import ArgumentParser
+from tests.house.test_revision import OF_EVERY_RELEASE
 from tests.support.reference.pages import BLOCKS, generated, quantity
 
 ROOT = Path(__file__).parents[2]
@@ -224,16 +225,14 @@ def test_every_record_kind_has_its_row_with_its_quota_size_and_life():
     assert {cells for cells in told if cells.isdigit()} == {str(number) for number in KINDS}
 
 
-def test_every_message_tag_is_listed():
+def test_no_tag_is_used_twice_and_those_of_every_release_are_listed():
     section = sections(read("internals/protocol.md"))["5. Messages on a link"]
     told = dict(re.findall(r"[|,] (\d+) ([A-Z]\w+)", section))
     tags: dict[int, type] = {}
     for registry in (value for module in modules() for value in vars(module).values() if isinstance(value, Registry)):
         for number, kind in registry.tags.items():
             assert tags.setdefault(number, kind) is kind, f"two messages have the tag {number}"
-    assert set(told) == {str(number) for number in tags}, "docs/internals/protocol.md, section 5, must list each tag"
-    for number, kind in tags.items():
-        assert told[str(number)].replace(" ", "").lower() == kind.__name__.lower()
+    assert told == {str(number): kind.__name__ for number, kind in OF_EVERY_RELEASE.items()}
 
 
 # The pages -----------------------------------------------------------------------------------------------------

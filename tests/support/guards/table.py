@@ -1,7 +1,19 @@
 """The list of guards: the places where the product refuses, withholds, saves first or runs at most once.
 
 Each TOML file of this folder lists those guards of a room that ``usual.py`` does not find.
-docs/internals/testing.md explains an entry.
+An entry:
+
+    [[guard]]
+    place = "node/tasks/worker/queue.py:has_slot"
+    code = "mine(requester) or others < max(1, slots - 1)"
+    instead = "True"
+    test = "tests/unit/node/tasks/worker/test_queue.py::test_one_slot_is_reserved_for_the_owner"
+
+The function must contain ``code`` once. Without ``instead``, ``code`` is the beginning of a statement: an ``if`` is
+then never true, and another statement is left out.
+
+An entry whose ``code`` begins where a usual guard begins takes its place. If no test can notice a usual guard, because
+another one does the same, its entry says so in ``spare``, and has no ``test``.
 """
 
 from __future__ import annotations

@@ -1,7 +1,12 @@
 """Ranks scenes by the conditions that they add for each second, from the record of ``--record-conditions``.
 
 ``python -m tests.support.queue.rank PATH...`` lists the scenes in these paths, the most valuable first. All other tests
-count as kept. With ``--only``, it lists instead the conditions that no other test reaches.
+count as kept. With ``--only``, it lists instead the conditions that no other test reaches. The steps:
+
+    python -m tests.support.queue.probes                       # compiles the source with probes
+    python -m pytest -q --full --room=inbox --record-conditions
+    python -m tests.support.queue.rank tests/process/inbox
+    python -m tests.support.queue.probes --remove
 """
 
 from __future__ import annotations

@@ -95,12 +95,13 @@ def settings() -> Iterator[str]:
 def _values(one: Setting) -> str:
     if one.kind == "number":
         default, low, high = (quantity(one.key, number) for number in (one.default, one.low, one.high))
-        unit = f" ({default})" if " " in default else ""
+        unit = f" ({default})" if " " in default and default.split()[0] != str(one.default) else ""
         return f"Default: `{one.default}`{unit}. Range: {low} to {high}."
     if one.kind == "switch":
         return f"Default: `{'on' if one.default else 'off'}`."
     default = ",".join(one.default) if isinstance(one.default, list) else one.default
-    choices = f" Values: {code(one.choices)}." if one.choices else ""
+    is_explained = all(re.search(rf"\b{choice}\b", one.about) for choice in one.choices)
+    choices = "" if is_explained else f" Values: {code(one.choices)}."
     return (f"Default: `{default}`." if default else "") + choices
 
 

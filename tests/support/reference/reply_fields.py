@@ -23,7 +23,10 @@ _HEADINGS = {
 }
 _SHARED = {kind.__name__ for reply in REPLIES for kind in objects_in(reply)}
 """The objects that have a heading. All others are listed below their field."""
-_FOR_SCREENS = {"Outcome", "TaskTurn", "Parts", "ItemQuestion", "ItemChoice", "ItemAction", "ProfileWait"}
+_FOR_SCREENS = {
+    *("Outcome", "TaskTurn", "Parts", "ItemQuestion", "ItemChoice", "ItemAction"),
+    *("ProfileWait", "Lead", "Update", "RunningTask"),
+}
 """The objects from which a client draws its screens. Only the OpenAPI document lists their fields."""
 _FILLERS = {"a", "id", "is", "its", "machine", "name", "number", "of", "s", "that", "the", "to", "was", "when"}
 
