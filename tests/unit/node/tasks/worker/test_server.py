@@ -76,6 +76,7 @@ async def test_an_offer_that_is_forged_misdirected_or_leads_out_of_its_tree_is_n
         replace(TRUE, argv=(b"x" * 25_000,) * 2),
         replace(TRUE, tree="../" * 14),
         replace(WITH_TREE, git_state="--" + "a" * 38),
+        replace(WITH_TREE, pieces="--" + "a" * 38),
         replace(WITH_TREE, folder=b"src/../.."),
         replace(WITH_TREE, artifacts=("out\0--all",)),
         replace(WITH_TREE, git_state="b" * 40, step=StepSpec("job")),
