@@ -90,7 +90,7 @@ async def accept_job(node: Node, jobs: FleetJobs, call: Call) -> object:
     async with lock:
         result = await _load(node, jobs, call)
         if result.job.line != update.line:
-            raise Refused("the job has gone on meanwhile; accept it again when it has finished", reason="changed")
+            raise Refused("the job has changed meanwhile; accept it again when it has finished", reason="changed")
         return await _merge(jobs, call, result, None if trouble else update, trouble)
 
 

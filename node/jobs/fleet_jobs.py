@@ -380,7 +380,7 @@ class FleetJobs:
             if origin is None or origin.given_by != base32(sender.node):
                 raise Refused("only the machine that gave a job can accept it", reason="not_given")
             if run.job.line != tip:
-                raise Refused("the job has gone on meanwhile; accept it again when it has finished", reason="changed")
+                raise Refused("the job has changed meanwhile; accept it again when it has finished", reason="changed")
             return await self.here.order(id_, Order(verb="accept"))
 
 

@@ -45,7 +45,7 @@ _WARNINGS = (
     ("is on hold", "hold", "; see hivemesh fleet holds", "when it is no longer needed: hivemesh fleet release"),
     ("certificate expired at", "certificate", "; renew it", "renew it"),
     ("the certificate of ", "certificate", "; to renew it: ", ""),
-    ("so it counts as away", "version", "; to fix it: ", ""),
+    ("so it is treated as offline", "version", "; to fix it: ", ""),
 )
 """Warnings of ``status`` that are known troubles: a part of the text, the trouble, the words before its advice, and
 what replaces them.

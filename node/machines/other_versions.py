@@ -37,7 +37,7 @@ class OtherVersions:
     def _describe(self, machines: list[Member]) -> list[str]:
         lines = []
         for member in machines[:NAMED_MAX]:
-            line = f"{version_gap(member, member.label)}, so it counts as away"
+            line = f"{version_gap(member, member.label)}, so it is treated as offline"
             if tasks := self._tasks_on(member):
                 line += f"; tasks that still run there: {first_few(tasks, NAMED_MAX)}"
             lines.append(f"{line}; to fix it: {way_to_update(member, self.replica.me)}")

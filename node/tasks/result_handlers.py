@@ -40,7 +40,7 @@ from node.tasks.state.set_aside import copy_json
 from node.tasks.state.start_conditions import ResultCheck
 from node.tasks.state.task import Task
 
-_LATER = "written there after this task, so it may be another run's version"
+_LATER = "changed on the worker after this task, so it may be another run's version"
 _RECEIVED = "received"
 
 

@@ -123,7 +123,7 @@ class LeftOrders:
         if not self._void():
             return []
         return [
-            "an order of a revoked phone or token may wait on a machine that is away; it is withdrawn on its return"
+            "a request from a revoked phone or token may be queued on an offline machine; it is cancelled on reconnect"
         ]
 
     async def withdraw_void(self) -> None:

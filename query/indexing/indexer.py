@@ -281,7 +281,7 @@ def _check_addable(git: Path, files: ProjectFiles, meta: IndexMeta, paths: Seque
         return
     if others := [path for path in paths if not is_settings_file(path)]:
         raise Usage(
-            f"{others[0]} is no settings file", hint="only such as YAML, TOML, JSON or a Dockerfile can be added"
+            f"{others[0]} is not a settings file", hint="you can add files such as YAML, TOML, JSON or a Dockerfile"
         )
     if missing := set(paths).difference(addable_files(git, files, meta, paths)):
         raise Usage(

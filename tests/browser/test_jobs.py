@@ -136,7 +136,7 @@ def test_a_plan_is_read_and_approved_and_its_job_is_cancelled(page: Page, fleet:
     fleet.on(WRITER, "sliding minute").play("HOLD login")
     job = fleet.home.ask("job", "start", "Rate limit the login", "--detach", cwd=top, code=None)["job"]
     page.go("inbox")
-    page.click(".request a", "Name its check")
+    page.click(".request a", "Enter its check")
     page.find(".detail .request", "needs a check")
     page.type("[name=check]", "test -d .")
     page.click("button", "Use this check")

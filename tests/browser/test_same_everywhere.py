@@ -158,9 +158,9 @@ ANSWERS = {
     "ports": ("uses port 5432", "default"),
     "untracked": (r"credentials\.json.*Send it", "default"),
     "setup": ("setup script.*Run it", "yes"),
-    "held_builds": ("a build that stays here", "default"),
+    "held_builds": ("a build that was not sent", "default"),
     "auto": ("without prompts", "no"),
-    "denied": ("tools may not read", "default"),
+    "denied": ("tools from reading", "default"),
     "builds": ("may need your builds", "yes"),
 }
 """By a question's id: words that only it has, and the arguments of ``Client.answer``."""

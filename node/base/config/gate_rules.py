@@ -369,7 +369,7 @@ def _check_waiver(pairs: dict[str, str]) -> None:
         if "project" in pairs or not pairs.get("path", "").startswith(("/", "~/")):
             raise ValueError("not-saved needs only path= with a folder that begins with / or ~/")
     elif pairs.get("danger") not in WAIVABLE:
-        raise ValueError(f"danger must be a row that can be waived: {', '.join(WAIVABLE)}, not-saved")
+        raise ValueError(f"danger must be one that can be waived: {', '.join(WAIVABLE)}, not-saved")
     elif "path" in pairs or "*" in pairs.get("project", "*"):
         raise ValueError("waive needs project= with one name, without *, and no path=")
 
@@ -390,9 +390,9 @@ def _check_together(action: str, pairs: dict[str, str]) -> None:
         raise ValueError("path knows only /, *, ** and ~; write a line for each alternative")
     subjects = pairs.keys() & {"path", "url", "command", "exact"}
     if "except" in pairs and subjects != {"path"}:
-        raise ValueError("except needs path=, and goes with none of command=, url= and exact=")
+        raise ValueError("except needs path=, and cannot be combined with command=, url= or exact=")
     if "sandbox" in pairs and subjects not in ({"path"}, {"url"}):
-        raise ValueError("sandbox needs either path= or url=, and goes with neither command= nor exact=")
+        raise ValueError("sandbox needs either path= or url=, and cannot be combined with command= or exact=")
     if "sandbox" in pairs and "url" in pairs and not re.fullmatch(r"[\w.-]+|\[[\da-fA-F:.]+\]", pairs["url"]):
         raise ValueError("with sandbox, url is a plain host")
     if "except" in pairs and not all(pairs["except"].split("|")):

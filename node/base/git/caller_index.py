@@ -30,7 +30,7 @@ def find_caller_index(repository: Repository, variables: Mapping[str, str]) -> P
     git_dir = Path(os.path.realpath(repository.git_dir))
     if variables.get("GIT_DIR") and variables.get("GIT_WORK_TREE") and resolve("GIT_DIR") != git_dir:
         raise Refused(
-            "GIT_DIR names another repository than the one around this folder, which would be sent",
+            "GIT_DIR points to a different repository, but this folder's repository would be sent",
             reason="work_tree",
             hint="unset GIT_DIR GIT_WORK_TREE",
         )

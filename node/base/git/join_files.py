@@ -61,7 +61,7 @@ def parse_manifest_untrusted(data: bytes, *, id_chars: int) -> Manifest:
         if any(2 * len(blob) != id_chars for blob in ids):
             raise BadTree("a large file has an invalid id")
     if sum(file.size_bytes for file in manifest.files) > SPLIT_BYTES_MAX:
-        raise BadTree("the files in pieces are too large")
+        raise BadTree("the large files exceed the total size limit")
     return manifest
 
 
@@ -121,7 +121,7 @@ async def _join(git: Git, repo: Path, commit: str, kept_tree: Path | None) -> st
         entries[file.path] = f"{mode} {file.blob.hex()}"
     tree = await edit_tree(git, repo, commit, entries)
     if write_object(repo, "commit", b"tree %s\n%s" % (tree.encode(), found[1]), sha256=len(commit) == 64) != snapshot:
-        raise BadTree("the files do not make their snapshot")
+        raise BadTree("the received files do not match the snapshot's hash")
     return snapshot
 
 
@@ -190,7 +190,7 @@ async def _write_blob(git: Git, repo: Path, file: SplitFile, places: dict[FilePa
             if (blob := await trio.to_thread.run_sync(write)) == file.blob.hex():
                 return
             loose_path(repo, blob).unlink()
-    raise BadTree("its pieces have another content")
+    raise BadTree("a large file does not match its hash")
 
 
 def _lines(ids: Iterable[str]) -> bytes:

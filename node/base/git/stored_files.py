@@ -116,6 +116,6 @@ def _join(scratch: Path, pieces: Mapping[str, list[str]], file_id: str, file: Pa
                     whole.update(data)
                     out.write(data)
     if whole.hexdigest() != file_id:
-        raise Refused("the pieces of a large file do not make that file", reason="bad_tree")
+        raise Refused("a large file does not match its hash", reason="bad_tree")
     file.parent.mkdir(parents=True, exist_ok=True)
     joined.rename(file)

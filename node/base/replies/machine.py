@@ -28,7 +28,7 @@ class Peer(_Machine):
     last_seen_s: Annotated[int | None, "Seconds since it was last seen. Null if never."]
     addresses: Annotated[list[str], "Its addresses."]
     version: Annotated[str | None, "Its version of HiveMesh."]
-    update: Annotated[str | None, "How to update it, if it counts as away because it runs another version."]
+    update: Annotated[str | None, "How to update it, if it is treated as offline because it runs another version."]
     may: Annotated[
         list[str],
         "What it may do here without confirmation: `read`, `brake` (pause), `speak` (control sessions), `run` (tasks), "

@@ -100,7 +100,7 @@ def _print_copied(console: Console, found: replies.CopiedWork) -> None:
 def _apply(arguments: argparse.Namespace, console: Console) -> int:
     if arguments.into is not None:
         if arguments.artifact or arguments.undo or arguments.branch is not None:
-            raise Usage("--into goes with none of --artifact, --branch and --undo")
+            raise Usage("--into cannot be combined with --artifact, --branch or --undo")
         wanted = {"task": task_id(arguments, console), "folder": os.path.realpath(arguments.into)}
         return console.show(console.call(replies.APPLY_INTO, wanted, timeout_s=None), _print_copied)
     if arguments.artifact and (arguments.undo or arguments.branch is not None):
@@ -108,7 +108,7 @@ def _apply(arguments: argparse.Namespace, console: Console) -> int:
             "--artifact goes with neither --undo nor --branch", hint="for the files that it replaced: hivemesh undo"
         )
     if arguments.markers and (arguments.artifact or arguments.undo or arguments.branch is not None):
-        raise Usage("--markers goes with none of --artifact, --branch and --undo")
+        raise Usage("--markers cannot be combined with --artifact, --branch or --undo")
     named = task_id(arguments, console, applied=arguments.undo)
     if target := resolve(console, named, tasks_first=True):
         if arguments.artifact and target.kind != "task":
@@ -270,10 +270,10 @@ def _print_applied(console: Console, found: Any) -> None:
         advice = f"; to add its changes to yours: {shown(found['command'])}" if found["command"] else ""
         console.text(f"created branch {shown(found['branch'])}{advice}")
         if held := found.get("held_back"):
-            why = "uncommitted work, a secret, a filter or a submodule"
+            why = "based on uncommitted work, a possible secret, a git filter or a submodule"
             console.note(f"held back ({why}): {some_paths(held)}", quotes=True)
             console.note(
-                f"to take them uncommitted, after a merge of the branch: hivemesh apply {shown(found['task'])[:12]}"
+                f"to add them to your work tree, merge the branch, then: hivemesh apply {shown(found['task'])[:12]}"
             )
     else:
         list_files(console, found)

@@ -57,7 +57,7 @@ def declare_new(parser: argparse.ArgumentParser) -> None:
     )
     parser.add_argument("--role", metavar="R", action="append", help=ROLES_HELP)
     parser.add_argument(
-        "--trust", action="store_true", help="give the machine what all your machines may do; else it must ask"
+        "--trust", action="store_true", help="give it the rights that all your machines have; else it must ask"
     )
     parser.add_argument("--uses", metavar="N", type=int, default=1, help="how many machines can join with it")
     parser.add_argument("--expires", dest="ttl", metavar="24h", help="how long it is valid")
@@ -184,7 +184,7 @@ def _answer_beforehand(console: Console, invite: str) -> None:
     status = console.call(replies.STATUS)
     hosts = {status["node"]["id"]: shown(status["node"]["name"])} | answerable_hosts(console)
     guest = "the new machine"
-    console.warn("A yes trusts it with all that your machines may do on each other. Enter leaves this to the inbox.")
+    console.warn("A yes gives it all rights that your machines have on each other. Enter: decide later, in the inbox.")
     question = f"{instruct_question(guest, ', '.join(hosts.values()))} [y/n, or c to choose]"
     if word := console.ask_without_default(question, "yes", "no", "choose"):
         answer_for(console, {"invite": invite}, guest, hosts, word)

@@ -85,7 +85,7 @@ def _offer_now(console: Console, stopped: list[Stopped], names: str) -> None:
     if not console.asks_person():
         console.note(f"  to end what still runs: hivemesh stop --now {shown(names)}")
         return
-    if not console.ask("End what still runs now, with its tasks and background commands?", default=True):
+    if not console.ask("Also end what is still running, including tasks and background commands?", default=True):
         return
     for session in busy:
         outcome = _run(console, partial(end_commands, paused=session))

@@ -233,7 +233,7 @@ class Offers:
         share_cents = session_share_cents(self._tasks.context, caller)
         cents = BUDGET_CENTS if share_cents is None else min(BUDGET_CENTS, share_cents // len(machines))
         if cents < BUDGET_CENTS_MIN:
-            raise Refused("the session's limit leaves too little", reason="agent_limit")
+            raise Refused("too little is left of the session's spending limit", reason="agent_limit")
         placed = zip(parts, machines, strict=False)
         return [Order(part, machine, budget_usd=cents / 100, agent=DEFAULT) for part, machine in placed]
 

@@ -206,7 +206,7 @@ class Work:
             except MeshError as error:
                 if not started:
                     raise
-                notes.append(f"the session keeps the part for {order.on}: {error.message}")
+                notes.append(f"the part for {order.on} was not delegated, and stays with the session: {error.message}")
                 continue
             started.append(one)
             lines.append(f"Task {one.id} on {order.on}: {order.prompt}")

@@ -69,7 +69,9 @@ def with_offers(
         no_yes = actions[0]["refused"]
         if waives:
             always["refused"] = no_yes
-            always["warning"] = f"From now on, let agents delete what has no copy in {waives}, without asking?"
+            always["warning"] = (
+                f"From now on, let agents delete files in {waives} without asking, even if undo cannot restore them?"
+            )
         if covers_tool:
             always["warning"] = "From now on, let this agent start any work in this project with this tool?"
         actions += [_also(choice, no_yes or no_lasting) for choice in lasting]

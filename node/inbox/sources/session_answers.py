@@ -158,7 +158,7 @@ class AnswerHandler:
         me, allowed = self.directory.me, answer.decision == ALLOW
         self._check(one, answer, answerer)
         if allowed and one.item.request.wakes and not answer.wakes:
-            raise Refused(f"that answer may not set agents to work; approve this plan on {me.name}", reason="forbidden")
+            raise Refused(f"you may not start agents from there; approve this plan on {me.name}", reason="forbidden")
         line = _always(one, allowed) if answer.always else one.line if allowed else ""
         folder = one.call.cwd if one.call else one.folder
         await self._prepare(one, allowed)

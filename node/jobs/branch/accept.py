@@ -169,7 +169,7 @@ async def _opened(
             if repository is None or not await job_branch.refs.own("base"):
                 found = f"the repository of that job is no longer at {job_branch.base.top}"
                 if repository is not None:
-                    found += "; the one there is another"
+                    found += "; a different repository is there now"
                 raise Refused(
                     found, reason="no_repository", hint="run the command in the directory to which it was moved"
                 )
@@ -368,8 +368,8 @@ class _Session:
         alone = await commits.trees(Delivery(base.commit, self._end, base.head))
         await self._refuse_conflicts([path for path in held if path not in alone.held], target.name, self._repository)
         message = (
-            f"the job's changes of {named(held)} build on your uncommitted work, may have a secret of a private file, "
-            "or are in a submodule or under a filter such as LFS; nothing was changed"
+            f"the job's changes to {named(held)} build on your uncommitted work, may contain a secret from a private "
+            "file, or are in a submodule or under a filter such as LFS; nothing was changed"
         )
         switch = f"git switch {'' if target.tip else '-c '}{shlex.quote(target.name)}"
         hint = f"run {switch} and repeat this command, which then leaves these files uncommitted"

@@ -210,7 +210,7 @@ class Branches:
             leaks = await secrets.search(old, new, old)
         if found := [*sorted(leaks.paths), *(f"the message of {commit[:12]}" for commit in sorted(leaks.messages))]:
             raise Refused(
-                f"a job does not push what may have a secret of a private file: {named(found)}",
+                f"not pushed, since this may contain a secret from a private file: {named(found)}",
                 reason="private",
                 hint=f"hivemesh job accept {job_branch.job[:12]}",
             )

@@ -16,7 +16,7 @@ from node.jobs.steps.escalation import RED_START
 from node.jobs.steps.turn import Turn, awaited, brief, listed
 
 _MEANINGS: Final = {
-    "tolerate": "`tolerate` accepts these failures for this job, even with a new cause; any other still counts.",
+    "tolerate": "`tolerate` ignores these failures in this job, even if their cause changes, but no others.",
     "fix": "`fix` adds a step that fixes them, in any file that is not protected.",
 }
 

@@ -67,7 +67,7 @@ def check(job: Job, order: Order) -> None:
         Refused: They are about an earlier state of the job.
     """
     if order.update is not None and order.update.line != job.line:
-        raise Refused("the job has gone on meanwhile; accept it again when it has finished", reason="changed")
+        raise Refused("the job has changed meanwhile; accept it again when it has finished", reason="changed")
     if order.step and order.verb in _OF_JOB:
         raise Usage(f"`{order.verb}` is for the whole job", hint="`job override JOB/STEP` accepts one step's result")
     if order.verb == "say" and not order.text.strip():

@@ -61,8 +61,8 @@ KEPT_MAX = 64
 UNPROVED_NOTE = "this version of .hivemesh/setup is new, so it runs only in a sandbox and without carried files"
 
 _EACH_ITS_OWN = (
-    "a job may use every installed agent, each with its own instructions, permissions and model; only what "
-    "is denied to one is denied to all. To choose the agents: hivemesh job models"
+    "a job may use every installed agent, each with its own instructions, permissions and model; but a deny "
+    "rule of one applies to all. To choose the agents: hivemesh job models"
 )
 
 

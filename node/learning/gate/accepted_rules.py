@@ -47,7 +47,7 @@ class AcceptedRules:
 
     def warnings(self) -> tuple[str, ...]:
         """Say why an accepted denial is no rule yet."""
-        return (f"what you accepted as deny or ask is not in force: {self._trouble}",) if self._trouble else ()
+        return (f"your accepted deny and ask lessons are not enforced: {self._trouble}",) if self._trouble else ()
 
     async def refresh(self) -> None:
         """Run :meth:`write`; a failure becomes a warning."""
@@ -119,7 +119,7 @@ class AcceptedRules:
     async def _show(self, accepted: Collection[str]) -> None:
         items: list[Question | Proposal] = []
         if self._gate.lines.state.is_untold and (lines := [line for _, line in self.lines()]):
-            what = "what you accepted as deny or ask is now a rule"
+            what = "the deny and ask lessons that you accepted are now rules"
             effect = "These rules apply in every mode, while HiveMesh is stopped, and to delegated work."
             hint = "To remove one: hivemesh rule list, then hivemesh rule remove N"
             text = "\n".join([effect, *lines, hint])

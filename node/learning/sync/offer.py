@@ -199,7 +199,7 @@ def _rules(folder: Path, exported: Collection[str], withheld: dict[str, str]) ->
     for action in ("ask", "deny"):
         for number, rule in enumerate(permissions[action], 1):
             if not _is_rule(rule) or _rule_has_secret(rule):
-                raise unusable(f"{action} rule {number}", "is no plain rule or has a secret, so all permissions stay")
+                raise unusable(f"{action} rule {number}", "is unsupported or has a secret, so no permissions are sent")
             # The other machine may have its home folder elsewhere.
             spellings = dict.fromkeys((rule, rule.replace(f"(/{Path.home()}/", "(~/")))
             restrictions += [f"{action} {one}" for one in spellings if "(!" not in one]

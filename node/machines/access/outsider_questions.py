@@ -123,7 +123,7 @@ class OutsiderQuestions:
         with closing(Indexes(self._index_dir, for_outsiders=True)) as indexes:
             found = indexes.read(project, lambda index: index.find(question_untrusted(words, 1)))
         if not found.quotes:
-            raise Usage("no quote has these words", hint="try those of its heading")
+            raise Usage("no passage matches these words", hint="try words from the passage's heading")
         return found.quotes[0]
 
     def _read_quote(self, asked: OwnerQuestion) -> Quote | None:

@@ -54,4 +54,4 @@ async def _settle(files: ProjectFiles, new: NewText, is_accepted: bool) -> str:
         await trio.to_thread.run_sync(partial(store_answer, files, new, is_accepted=is_accepted))
     except OSError as error:
         raise write_fault(files.answer, error) from error
-    return "the index is being rebuilt" if is_accepted else "the links stay as they are, until the text changes again"
+    return "the index is being rebuilt" if is_accepted else "not published; you are asked again at the next change"

@@ -380,7 +380,7 @@ class PairHandlers:
                 f"{joined.name} disconnected during the join: it is a member, but may not know it",
                 hint=(
                     "check on that machine, there: hivemesh machine list; if it has not joined, pair it again, "
-                    "and expel the entry that was never live"
+                    "and remove its old entry with hivemesh machine remove"
                 ),
             )
         if failure is not None or joined is None:

@@ -63,7 +63,7 @@ class ScriptedJoins:
         me = self.replica.me
         rights = {right for machine in machines for right in self.trust.inherited(machine)}
         lines = [
-            "Nobody has decided about them, so each of their tasks, terminals and updates must ask.",
+            "You have not trusted them yet, so each of their tasks, terminals and updates needs your approval.",
             f"After a yes they may, on {me.name}: {in_words([*rights, BY_TRUST[0]])}.",
         ]
         if "admin" in me.roles:

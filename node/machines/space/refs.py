@@ -147,7 +147,7 @@ async def check_clones(node: Node) -> list[Check]:
         with suppress(MeshError):
             if names := [*await clone.branches_with_snapshot(), *clone.refs]:
                 found = (
-                    f"in {clone.top}, a push could publish a copy of a work tree with: {first_few(names, NAMED_MAX)}"
+                    f"in {clone.top}, pushing these refs could publish uncommitted files: {first_few(names, NAMED_MAX)}"
                 )
                 mend = "before a push, look for private files: git log --stat --author=snapshot@hivemesh NAME"
                 checks.append(Check("branches", "warn", escaped_exactly(found), mend))

@@ -71,7 +71,7 @@ _BUSY = {
 }
 _STEERED = "the agent reads it before its next tool call"
 _UNCONFIRMED = "the agent has not confirmed it"
-_SUBMITTED = "the agent goes on with it when no menu is open in its window"
+_SUBMITTED = "the agent reads it as soon as no menu is open in its window"
 
 _log = logging.getLogger(__name__)
 _NAME = "messages to sessions"

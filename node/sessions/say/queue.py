@@ -62,7 +62,7 @@ def _store_end(message: Message, state: str, reason: str, way: str, connection: 
 def _restored(outcome: Outcome) -> Entry:
     message = Message(outcome.id, outcome.agent, outcome.session, "", "", None, "", outcome.at_ms)
     if outcome.state == "handed":  # Only its text could tell when it is read.
-        return Entry(message, "unknown", "the agent got it, and was not seen to read it", way=outcome.way)
+        return Entry(message, "unknown", "it was delivered, but the agent may not have read it", way=outcome.way)
     return Entry(message, outcome.state, outcome.reason, way=outcome.way)
 
 

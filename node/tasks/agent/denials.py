@@ -276,7 +276,7 @@ def bounded(lines: Iterable[str]) -> tuple[str, ...]:
     """Return the lines to send, each once; raises Refused if they are too many."""
     unique = tuple(dict.fromkeys(lines))
     if len("\n\n\n".join(unique).encode()) > CARRIED_BYTES_MAX:
-        message = f"your deny and ask rules take more than the {CARRIED_BYTES_MAX >> 10} KiB that work can take along"
+        message = f"your deny and ask rules exceed the {CARRIED_BYTES_MAX >> 10} KiB that can be sent with a task"
         raise Refused(message, reason="limit", hint="remove some, or limit them with project=")
     return unique
 

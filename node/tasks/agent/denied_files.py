@@ -161,9 +161,8 @@ def _close(context: TaskContext, rules: _Rules, hidden: set[str], files: set[str
     read_only = {path for path in read_only if _can_mount(rules.tree, path) and rules.locks(path)} - hidden
     if context.sandbox == "none":
         if needing := sorted({*hidden, *(path for path in read_only if os.path.lexists(rules.tree / path))}):
-            message = (
-                f"the agent's sandbox closes {some_paths(needing)}, and {context.directory.me.name} uses no sandbox"
-            )
+            here = context.directory.me.name
+            message = f"only a sandbox can protect {some_paths(needing)} from the agent, and {here} has none"
             raise Refused(f"{message}; there: hivemesh doctor", reason="sandbox")
         writable = set()
     writable = {path for path in writable if _can_mount(rules.tree, path)}
@@ -203,7 +202,7 @@ def _store(folder: Path, closed: ClosedPaths) -> None:
     writable = tuple(path for path in closed.writable if not f"{path}/".startswith(whole))
     count = len(closed.hidden) + len(read_only) + len(writable)
     if count > HIDDEN_MAX:
-        message = f"{count} files are closed to the agent, and a sandbox can close {HIDDEN_MAX}"
+        message = f"{count} files are denied to the agent, but a sandbox can protect at most {HIDDEN_MAX}"
         raise Refused(f"{message}; deny whole folders instead", reason="limit")
     if count:
         store_closed(folder, ClosedPaths(closed.hidden, read_only, writable))

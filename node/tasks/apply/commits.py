@@ -22,7 +22,7 @@ from node.tasks.apply.sent_secrets import Leaks, SentSecrets
 
 ROUNDS_MAX = 4
 """Times that further files are held back; if conflicts remain, they are reported."""
-HELD_MESSAGE = "The message is held back, since it may have a secret of a private file"
+HELD_MESSAGE = "Message omitted: it may contain a secret from a private file"
 
 
 @dataclass(frozen=True, slots=True)

@@ -157,5 +157,5 @@ def held_back(paths: list[str]) -> str:
     """Name the files whose changes are in no commit, and say why."""
     return (
         f"the changes of {name_some(tuple(map(os.fsencode, paths)))} are held back: they build on uncommitted work, "
-        "may have a secret of a private file, or are in a submodule or under a filter"
+        "may contain a secret from a private file, or are in a submodule or under a git filter"
     )

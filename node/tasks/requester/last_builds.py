@@ -212,7 +212,7 @@ class MissedBuilds:
                 due[path] = place
         for place, names in _by_place(due):
             if place == _HERE:
-                yield f"build dropped on {worker} after a build, clean, switch, stash or reset here: {names}"
+                yield f"build dropped on {worker}, since you built, cleaned, switched, stashed or reset here: {names}"
             else:
                 yield f"build missing on {worker}: {names}; your last one is {place}"
 

@@ -187,7 +187,7 @@ class RunNotes:
         if has_failed or not is_brief:  # These need no action, but may explain a failure.
             unlike_home = [of_packages, *place_notes(task, self._name(task))]
             if not is_complete:
-                unlike_home.append(f"ignored files on {self._name(task)} are not compared")
+                unlike_home.append(f"ignored files on {self._name(task)} were not compared with yours, and may differ")
             notes += [note for note in unlike_home if note and told.is_new(note)]
         news = _without_told(result, told)
         if task.state == "done" and task.is_warm:  # The cause of a new checkout is news each time.

@@ -85,7 +85,7 @@ def keep_uncollected(context: TaskContext, task: Task, *, collected: bool, has_a
         except OSError:
             return "its changes could not be collected on the machine that ran it. "
     lost = (
-        f"{NAMED_LEFT_OUT}, because too large, unreadable, with the agent's login or a repository of its own: "
+        f"{NAMED_LEFT_OUT} (too large, unreadable, a nested repository, or contains the agent's login): "
         f"{first_few(names, NAMED_MAX, escaped_exactly)}"
         if names
         else "its changes could not be collected"

@@ -156,6 +156,6 @@ async def session_diff(home: Home, tasks: TaskContext, watcher: Watcher, agent: 
         *_withheld_notes(withheld),
         *_pieces("text", text),
         *[DiffPart("cut", "")] * is_cut,
-        *[DiffPart("note", f"untracked files that are not shown, being private, repositories or too many: {left_out}")]
+        *[DiffPart("note", f"untracked files not shown (private, nested repositories, or too many): {left_out}")]
         * bool(left_out),
     ]

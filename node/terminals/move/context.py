@@ -132,7 +132,7 @@ class MoveContext:
         ]
         if len(names) > 1:
             raise Refused(
-                f"the logins {' and '.join(names)} both have this session, so its own is unknown",
+                f"the logins {' and '.join(names)} both have this session, so it is unclear which to use",
                 reason="no_login",
                 hint="keep its transcript in the folder of one login",
             )

@@ -234,9 +234,9 @@ def test_only_builds_are_dropped_and_only_a_failed_run_names_them(fleet: Fleet):
 
     failed = developer.there(f"ls {kept} && cat dist/extra.js", code=1)
     assert sorted(failed.out.split()) == sorted(kept.split())
-    assert re.search("build dropped on mini .*: dist\n", failed.err)
+    assert re.search("build dropped on mini, since .*: dist\n", failed.err)
     assert "saved for undo" not in failed.err
-    assert "since your last build is another one: dist/" in fleet.laptop.run("task", "show", last_task(fleet)).out
+    assert "since it is not your latest build: dist/" in fleet.laptop.run("task", "show", last_task(fleet)).out
     assert "left on mini: dist/b.js" in developer.there("echo 1 >dist/b.js", options="-v").err
 
 

@@ -140,7 +140,7 @@ def test_the_answer_holds_for_the_person_alone(scene: Scene):
     assert f"port {scene.port}" in screen
     assert str(shop) in screen.split(), "on a terminal, pwd shows the local path"
     hidden = ("--", "cat", str(scene.mini.user / "data.csv"))
-    assert "rows" in scene.typed(shop, hidden, ("Run this one again", b"y"))
+    assert "rows" in scene.typed(shop, hidden, ("Rerun this command", b"y"))
     assert "again" not in scene.typed(shop, hidden), "it is offered once"
     assert scene.reached(shop) == {"env", *WORKER}
     assert scene.reached(shop, **AGENT) == {"env"}, "the question has named agents, but only for files"

@@ -121,7 +121,7 @@ def test_links_arrive_with_their_artifacts_and_a_missing_artifact_fails_the_run(
 @pytest.mark.parametrize("others", ["", "echo new >new.txt"])
 def test_a_change_that_stays_on_the_worker_fails_the_run_that_applies(project: Project, others: str):
     said = project.run(f"git init -q inner; touch inner/a; {others}", "--apply", code=125).err
-    assert "a repository of its own: inner" in said
+    assert "a nested repository, or contains the agent's login): inner" in said
     assert said.splitlines()[-1].startswith("hivemesh: some of the task's changes did not arrive")
     assert (project.top / "new.txt").exists() == bool(others)
 

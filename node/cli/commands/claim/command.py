@@ -44,7 +44,7 @@ def register(parser: argparse.ArgumentParser) -> None:
     add.set_defaults(act=_take)
     remove.add_argument("claim", metavar="ID", help="its id in `hivemesh claim list`")
     remove.set_defaults(act=_remove)
-    keeper.add_argument("node", metavar="MACHINE", nargs="?", help="make this machine the keeper")
+    keeper.add_argument("node", metavar="MACHINE", nargs="?", help="let MACHINE record the exclusive claims")
     keeper.set_defaults(act=show_keeper)
 
 

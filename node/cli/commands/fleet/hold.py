@@ -114,9 +114,7 @@ def _print_machines(console: Console, machines: list[dict[str, Any]]) -> None:
     def note(one: Mapping[str, Any]) -> str:
         if one["state"] == "unheard":
             return "not heard of; it follows when it is back"
-        return (
-            "its own hold; there: hivemesh fleet release --here" if one["own_hold"] and one is not machines[0] else ""
-        )
+        return "local hold; there: hivemesh fleet release --here" if one["own_hold"] and one is not machines[0] else ""
 
     machines = named_by_label(console, machines)
     notes = any(map(note, machines))

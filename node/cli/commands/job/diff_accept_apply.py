@@ -58,7 +58,7 @@ def register_accept(parser: argparse.ArgumentParser) -> None:
         action="store_true",
         help="have an agent resolve a conflict or fix the check; you see its change first",
     )
-    parser.add_argument("--updated", metavar="COMMIT", help="also take an agent's update; the refusal names COMMIT")
+    parser.add_argument("--updated", metavar="COMMIT", help="also merge an agent's update; accept prints COMMIT")
     parser.set_defaults(act=_accept)
 
 
@@ -142,7 +142,7 @@ def _print_accepted(console: Console, found: Any) -> None:
     if found["uncommitted"]:
         console.warn(
             "changed in the work tree but not committed, because the change builds on uncommitted work, "
-            "may have a secret of a private file, "
+            "may contain a secret from a private file, "
             f"or is in a submodule or under a filter such as LFS: {some_paths(found['uncommitted'])}"
         )
     if found["runs_later"]:

@@ -66,7 +66,7 @@ def _ask_about_red_start(console: Console, job: replies.Job, name: str, digest: 
     console.warn(f"The check already fails before this job: {shown(listed(job['failed_before'], 3))}".rstrip(": "))
     question = "Add a step that fixes it? [Y/n]"
     if "tolerate" in choices:
-        question = "Tolerate this for the job? (n: ask later, f: fix it first) [y/N/f]"
+        question = "Ignore these failures in this job? (n: ask later, f: fix them first) [y/N/f]"
     answers = {"yes": choices[0], "fix": "fix", "no": ""}
     word = console.ask_word(question, "fix", default="tolerate" not in choices)
     return {"red_start": answers[word], "digest": digest or gate["digest"]}

@@ -111,7 +111,7 @@ def _print_peers(console: Console, found: list[replies.Peer], arguments: argpars
         print_table(console, PEERS_HEADS, [peer_cells(row) for row in found], empty=NO_PEERS)
     for row in found:
         if row.get("update") and not arguments.watch:
-            console.note(shown(f"{row['name']} runs another version, so it counts as away: {row['update']}"))
+            console.note(shown(f"{row['name']} runs another version, so it is treated as offline: {row['update']}"))
 
 
 def _print_rights(console: Console, found: list[replies.Peer]) -> None:

@@ -33,9 +33,9 @@ def register(parser: argparse.ArgumentParser) -> None:
         )
     for right, words in _BY_NAME.items():
         parser.add_argument(f"--{right}", choices=("yes", "no"), metavar="yes|no", help=f"MACHINE may {words} here")
-    about = "MACHINE must ask for what all your machines may do here, as a new one must; no trusts it"
+    about = "yes: MACHINE needs your approval, like a new one; no: it gets the rights of all your machines"
     parser.add_argument("--must-ask", choices=("yes", "no"), metavar="yes|no", help=about)
-    about = "MACHINE may receive your work and files although you do not trust it; it gets no right here"
+    about = "MACHINE may receive your work and files although you do not trust it; it gets no rights here"
     parser.add_argument("--receives", choices=("yes", "no"), metavar="yes|no", help=about)
     parser.set_defaults(act=_trust)
 

@@ -65,7 +65,7 @@ def register(parser: ArgumentParser) -> None:
         action="store_const",
         const=True,
         dest="ignored",
-        help="if this clone's question about ignored files is open, answer yes for MACHINE",
+        help="send ignored files to MACHINE from now on, unless you have already decided",
     )
     ignored.add_argument(
         "--no-ignored",

@@ -64,7 +64,7 @@ def with_missing_output(task: replies.Task, missing_bytes: int) -> replies.Task:
 def missing_output_text(task: replies.Task) -> str:
     """Say how much of a task's output is missing, and name the exit code that 125 hides."""
     missing = size(task["missing_output_bytes"])
-    return f"the output is incomplete, by {missing}B; the command's own exit code was {_exit_of_command(task)}"
+    return f"the output is incomplete ({missing}B missing); the command's own exit code was {_exit_of_command(task)}"
 
 
 def _exit_of_command(task: replies.Task) -> int:
@@ -562,7 +562,7 @@ def handling_interrupts(
     def leave(number: int, frame: FrameType | None) -> None:
         task = shown(known["task"])
         if cancels and "by_agent" in known:
-            raise Detached("stopped following; what an agent starts without --detach is cancelled then")
+            raise Detached("stopped following; the task will be cancelled, since an agent started it without --detach")
         if several and task:
             commands = "; ".join(f"hivemesh task cancel {one[:12]}" for one in task.split())
             raise Detached("stopped following; the tasks continue", hint=f"to cancel them: {commands}")

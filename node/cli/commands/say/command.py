@@ -167,7 +167,7 @@ def say_to_session(
     found: Any = console.call("say.session", {**args, "text": text}, timeout_s=WAIT_S)
     console.show(found, _print_said)
     if not args["typed"]:
-        console.note("a script's words go as a note; to make them your prompt, add --as-prompt")
+        console.note("sent as a note, since a script ran this; to send it as your prompt, add --as-prompt")
     elif found["state"] == "handed" and console.asks_person() and not (detach or as_prompt):
         found = _wait_arrival(console, found)
     return 1 if found["state"] == "dropped" else 0
@@ -181,7 +181,7 @@ def _wait_arrival(console: Console, sent: Any) -> Any:
         time.sleep(LOOK_S)
         found: Any = console.call("say.list", args, timeout_s=WAIT_S)
         if not found["messages"]:
-            console.note("its machine no longer follows the message; see hivemesh logs")
+            console.note("it is unknown whether the agent has read the message; see hivemesh logs")
             return sent
         sent = found["messages"][0]
     _print_said(console, sent)

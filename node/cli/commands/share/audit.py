@@ -52,7 +52,7 @@ def _audit(arguments: argparse.Namespace, console: Console) -> int:
     if _is_read_by_agent(console):
         # In a refused request, the stranger chose the project's name too.
         rows = [row | {"question": None, "project": None if row["reason"] else row["project"]} for row in rows]
-        console.note("an agent gets no text of outsiders; to read their questions, run this in your own terminal")
+        console.note("outsiders' questions are hidden from agents; to read them, run this in your own terminal")
     if console.as_json:
         console.json(rows)
         return 0

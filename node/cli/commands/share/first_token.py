@@ -100,7 +100,7 @@ def offer_following(console: Console, project: str) -> None:
     if pushed is None:
         return
     name_readers(console, project, "the pushed text")
-    if console.ask(f"Keep serving what is pushed to {branch_name(pushed)}? Otherwise new text waits for your yes."):
+    if console.ask(f"Publish every push to {branch_name(pushed)} from now on? If not, you approve each update."):
         build_for_link(console, Path(meta.repository), project, follow_pushed=True)
     files.store_offered([_FOLLOW])
 

@@ -40,7 +40,7 @@ def offer_linked(console: Console, project: str, *, may_ask: bool = True) -> Non
 
 def _ask_names(console: Console, paths: list[str]) -> list[str]:
     while True:
-        line = console.read_answer("Include some, whole? Type their names, or Enter for none:").strip()
+        line = console.read_answer("Share any of them in full? Type their names, or Enter for none:").strip()
         if line.lower() in ("", "n", "no", "none"):
             return []
         names = [line]

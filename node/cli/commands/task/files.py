@@ -21,7 +21,7 @@ def register(parser: argparse.ArgumentParser) -> None:
         "--keep", metavar="PATH", action="append", default=[], help="keep this file or folder here; repeatable"
     )
     parser.add_argument(
-        "--send", metavar="PATH", action="append", default=[], help="send this kept, private or other path; repeatable"
+        "--send", metavar="PATH", action="append", default=[], help="send it even if private or kept here; repeatable"
     )
     parser.set_defaults(act=_files)
 

@@ -18,13 +18,13 @@ _CAUSES = {
     "artifact": "since --artifact starts without old files",
     "returned": "from the last run",
     "fresh": "because of --fresh",
-    "outdated": "since your last build is another one",
+    "outdated": "since it is not your latest build",
     "changed": "since it does not fit the sent files or their .gitignore",
     "replaced": "since a run changed it there, and now your copy has changed or is not sent",
     "detached": "since nobody has fetched it from a detached run",
     "unusable": "since the workspace was replaced",
     "killed": "since a killed task may leave half-written files",
-    "declined": "since you declined a file of its tree",
+    "declined": "since you declined to send a file that the workspace had",
     "evicted": "since the workspace was cleaned up",
 }
 

@@ -195,7 +195,7 @@ class InboxPane(ListPane):
         elif ready := self._chosen_ready():
             lines = _ready_lines(self.with_usual_project(ready), self.machine_name(ready))
         elif self.entries.item == _ASKING:
-            lines = [Line("Their turns have ended. Any prompt answers; `hivemesh fleet report` shows the questions.")]
+            lines = [Line("`hivemesh fleet report` shows what these agents asked. Reply with a prompt.")]
         elif self.entries.item == _RUNS:
             lines = [Line("Commands that you ran on other machines changed files there. None of it is applied here.")]
         else:

@@ -60,7 +60,7 @@ async def show_or_change(context: TaskContext, call: Call, cwd: Path | None) -> 
                 if answer.agents_paths:  # A later yes for the person must not bring it back.
                     answer.agents_paths = None
             if agents == "yes" and not (answer.folder.agreed or answer.paths or send):
-                raise Usage("agents get no more than your own commands", hint="add --ignored yes, or --send PATH")
+                raise Usage("agents get only files that your commands get", hint="add --ignored yes, or --send PATH")
             if agents:
                 answer.agents_paths = agents == "yes"
                 answer.agents_folder = Machines(answer.folder.agreed) if agents == "yes" else Machines(is_closed=True)
@@ -114,7 +114,7 @@ async def _send_despite_denials(
     if not denied:
         return []
     note = f"agents may not read these, so their commands do not get them: {some_paths(denied)}"
-    return [note if answers.may_offer else f"{note}; on a terminal, this command asks about a Read denial"]
+    return [note if answers.may_offer else f"{note}; to override a Read deny rule, run this in a terminal"]
 
 
 async def _send_paths(context: TaskContext, repository: Repository, paths: list[str]) -> None:
@@ -143,5 +143,5 @@ async def _send_paths(context: TaskContext, repository: Repository, paths: list[
                 answer.private.setdefault(path, False)
         if len(answer.paths) > AGREED_MAX:
             raise Usage(
-                f"an answer sends at most {AGREED_MAX} private files and packages", hint="for others, use --with"
+                f"you can approve at most {AGREED_MAX} private files and packages", hint="for others, use --with"
             )

@@ -158,7 +158,7 @@ async def with_not_sent(context: TaskContext, draft: Draft, task: Task, snapshot
     """Add to a task the files that it does not get and may miss, and to its draft their descriptions."""
     request, repository, extra = draft.request, snapshot.repository, task.spec.extra_files
     reasons = dict(snapshot.dropped)
-    reasons |= {path: f"{why}; its committed version went" for path, why in snapshot.reverted.items()}
+    reasons |= {path: f"{why}; the committed version was sent" for path, why in snapshot.reverted.items()}
     ignored = snapshot.ignored
     if ignored is None and request.compares:
         ignored = await list_ignored(git_for(context, repository), context.own_git, repository.top)

@@ -77,7 +77,7 @@ def as_me_question() -> Question:
     """Return the question that follows a failure which only ``--as-me`` fixes."""
     return Question(
         "Commands of this clone can run as ssh would (--as-me): with your home and services there, and no sandbox",
-        "Run this one again that way, and all from now on?",
+        "Rerun this command that way, and run all that way from now on?",
         reason="as_me",
         is_lasting=True,
     )
@@ -205,7 +205,7 @@ class CloneQuestions:
         marks = sorted(mark.hex() for part in held for mark in part.marks)
         named = ", ".join(f"{escaped_exactly(part.root)} ({part.cause})" for part in held)
         question = Question(
-            f"Tests may need a build that stays here for what it has of a withheld file: {named}",
+            f"Tests may need a build that was not sent, since it may contain data from a withheld file: {named}",
             "Send it with your commands from now on? No agent gets it.",
             reason="held_builds",
             hint="add --with PATH",
@@ -275,7 +275,7 @@ class CloneQuestions:
         await self._end_waiting(answer)
 
     async def _ask_about_auto(self) -> None:
-        limits = "The agent asks before commands, or they reach only package sources"
+        limits = "By default the agent asks before commands, or they can reach only package registries"
         if await _lacks_sandbox(self.context, self.request.node):
             limits = "That machine has no sandbox, so commands can have your whole account there"
         prompt = (

@@ -56,7 +56,7 @@ async def check_files(
         # The answer cannot be found without the work tree, but each no leaves a deletion that waits.
         pending = context.store.database.read(pending_deletions)
         if extra and any(deletion.node == context.me and deletion.source == extra.source for deletion in pending):
-            raise _refusal("you have declined files that the task may have, and its work tree is gone")
+            raise _refusal("the task may contain files that you declined to send, and its work tree no longer exists")
         return
     answer = load_answer(context.store, repository)
     if waits_with_declined_option(answer, task):

@@ -250,13 +250,13 @@ class FileConsent:
             machines = "own machines" if all(map(may_receive_ignored, self.members)) else "own machines and workers"
             prompt = f"Send {them} to your {machines} from now on, also for agents?"
             if kinds:
-                prompt = f"A yes also covers later ones: {first_few(kinds, NAMED_MAX, escaped_exactly)}. {prompt}"
+                prompt = f"A yes also covers future files: {first_few(kinds, NAMED_MAX, escaped_exactly)}. {prompt}"
         top = self.repository.top
         typed = [os.path.relpath(top / unit, os.path.realpath(self.cwd or top)) for unit in units[:NAMED_MAX]]
         keep = escaped_exactly(" ".join(f"--keep {shlex.quote(path)}" for path in typed))
         can_pick = 1 < len(units) <= PICKED_MAX
         return Question(
-            f"files that are in no commit may be private: {first_few(shown, NAMED_MAX)}",
+            f"these uncommitted files may be private: {first_few(shown, NAMED_MAX)}",
             prompt,
             reason="untracked",
             hint=f"add --yes to send {them} once, or answer for good with --send or --keep: hivemesh task files {keep}",
@@ -300,8 +300,9 @@ class FileConsent:
     async def _ask_about_denial(self, text: str, paths: list[str]) -> CloneAnswer:
         can_pick = 1 < len(paths) <= PICKED_MAX
         question = Question(
-            f"The agent's tools may not read {first_few(paths, NAMED_MAX, escaped_exactly)}, by your denial "
-            f"{escaped_exactly(text)}. Its commands can, as they can here, and the model sees what they print",
+            f"Your deny rule {escaped_exactly(text)} keeps the agent's tools from reading "
+            f"{first_few(paths, NAMED_MAX, escaped_exactly)}. Its shell commands are not blocked, here or there, "
+            "and the model sees what they print",
             f"Send {'it' if len(paths) == 1 else 'them'} to agents' tasks from now on?",
             reason="denied",
             about=[text, *paths],

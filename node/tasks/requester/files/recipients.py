@@ -98,7 +98,7 @@ def _question(context: TaskContext, member: Member) -> Question:
     here = context.directory.me.name
     return Question(
         f"{title(member)} is not trusted on {here}, and may not receive work",
-        "Send it work from now on, with your files and the secrets that you allow for tasks? It gets no right here.",
+        "Send it work from now on, with your files and the secrets that you allow for tasks? It gets no rights here.",
         reason=NOT_TRUSTED,
         hint=f"to allow that, on {here}: {receives_command(member)}",
         about=[member.node.hex()],

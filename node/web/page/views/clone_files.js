@@ -39,7 +39,7 @@ function answers(place, url) {
     row("Your commands get the ignored files", YES_OR_NO, ofMachines(value.machines, "commands"), "ignored"),
     row("Your agents' commands get them too, and the private ones", YES_OR_NO, agents, "agents"),
     row("Tasks install the dependencies first", [...YES_OR_NO, ["ask", "Ask again"]], { chosen: wordFor(value.install) }, "install"),
-    paths("Private files and packages that go along", value.sent, "Keep here", "keep"),
+    paths("Private files and packages that are sent", value.sent, "Keep here", "keep"),
     paths("Builds that delegated agents get", Object.keys(value.builds).filter((name) => value.builds[name]), "Keep here", "keep"),
     paths("Kept here", value.kept, "Send", "send"),
     h("div.tools",

@@ -275,7 +275,7 @@ function jobLink(/** @type {InboxItem} */ item) {
   if (item.mode !== "decision" || !item.project || state.route[0] === "jobs") return null;
   const /** @type {Fetched<Job[]>} */ { value } = fetched(path("jobs"), { version: `${state.jobChanges} ${state.inbox.length}` });
   const job = value?.find((one) => itemsOf(one).includes(item.id));
-  return job && h("p.source.line", h("a", { href: link("jobs", job.job) }, job.profile_wait ? `Name its ${job.profile_wait.takes} on the job's page` : "Job"), ` “${job.title}”`);
+  return job && h("p.source.line", h("a", { href: link("jobs", job.job) }, job.profile_wait ? `Enter its ${job.profile_wait.takes} command on the job's page` : "Job"), ` “${job.title}”`);
 }
 
 // A title may be an agent's word, so it is quoted behind a label.

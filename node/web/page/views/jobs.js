@@ -93,7 +93,7 @@ function controls(/** @type {Job} */ job, /** @type {Step} */ step) {
 function commandForm(/** @type {Job} */ job) {
   const key = job.profile_wait?.takes;
   if (!key) return null;
-  if (!may("terminal") || job.node !== state.status.node.id) return h("p.hint", `You can name its ${key} in the dashboard on ${machineName(job)}.`);
+  if (!may("terminal") || job.node !== state.status.node.id) return h("p.hint", `You can enter its ${key} command in the dashboard on ${machineName(job)}.`);
   const name = `new ${key} ${job.job}`;
   const { run, result, error, sent, busy, blocked } = action(name);
   const text = draft(name).trim();

@@ -15,7 +15,7 @@ import { problemOrQuestion } from "./question.js";
 const agents = (ability) => (state.me?.agents ?? []).filter((one) => one[ability]).map((one) => [one.name, one.title]);
 const takesBudget = (agent) => agents("budget").some(([name]) => name === agent);
 const OTHER = "other";
-const GOES_ALONG = "What is not committed goes along, and ignored files if you have agreed.";
+const GOES_ALONG = "Uncommitted changes are sent, and ignored files if you have agreed.";
 const labelled = (label, control, hint) => h("label", h("span", label), control, hint && h("span.hint", hint));
 const given = (fields) => Object.fromEntries(Object.entries(fields).filter(([, value]) => value));
 const typed = (name) => draft(name).trim();
@@ -176,6 +176,6 @@ export function newJob() {
   const body = given({ text: typed("new job"), ...place(), budget_usd: budget("job budget") });
   return startForm({ noun: "job", right: "always", route: "jobs", body, ready: body.text && draft("project"), linkOf: (job) => link("jobs", job.job) },
     labelled("Goal", field("textarea", "new job", { rows: 4, "data-key": "i" }), "Nothing changes in your repository until you accept the job."),
-    placeFields("Repository", "Choose one", "What is not committed goes along, and ignored files do not."),
+    placeFields("Repository", "Choose one", "Uncommitted changes are sent, but ignored files are not."),
     budgetField("job budget"));
 }

@@ -820,7 +820,7 @@ def test_the_list_of_machines_names_one_that_needs_an_update(tmp_path):
     peer = {**MANY["peers"][0], "name": "mini", "update": "ask ben to update it"}
     with FakeDaemon(find_home(str(tmp_path), {}), {"peers": [peer]}):
         said = call_here(tmp_path, "machine", "list").err
-    assert said == "mini runs another version, so it counts as away: ask ben to update it\n"
+    assert said == "mini runs another version, so it is treated as offline: ask ben to update it\n"
 
 
 def test_a_process_says_the_same_as_a_call(homes):

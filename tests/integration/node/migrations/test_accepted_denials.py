@@ -48,7 +48,7 @@ async def test_they_are_told_until_that_is_seen_and_a_removed_one_stays_away(des
     await start(desk)
     await start(desk)
     (notice,) = desk.inbox.waiting()
-    assert all(text in str(notice) for text in ("is now a rule", *RULES))
+    assert all(text in str(notice) for text in ("are now rules", *RULES))
 
     await desk.accepted._dismiss("ok", "")
     (ship,) = (line for line in desk.live.current.rules if "make ship" in line)

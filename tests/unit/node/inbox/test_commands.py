@@ -81,7 +81,7 @@ async def test_a_caller_that_may_not_write_starts_no_work(laptop: Laptop) -> Non
     await laptop.ask()
     [one] = laptop.items
     one.change(wakes=True)
-    with pytest.raises(Refused, match="may not set agents to work"):
+    with pytest.raises(Refused, match="may not start agents"):
         await answer(laptop, no_wake=True)
     await answer(laptop)
     assert list(laptop.items) == []

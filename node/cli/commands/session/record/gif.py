@@ -32,7 +32,7 @@ def find_fonts() -> list[ImageFont.FreeTypeFont]:
     try:
         from PIL import ImageFont
     except ImportError:
-        raise Usage("a GIF needs an extra; record as .svg, or install it", hint=extra_command("gif")) from None
+        raise Usage("a GIF needs Pillow; install it, or record as .svg", hint=extra_command("gif")) from None
     for regular, bold in FONTS:
         with suppress(OSError):
             return [

@@ -124,13 +124,13 @@ async def test_a_kept_version_gives_its_parts_unless_it_was_altered(
 @pytest.mark.parametrize(
     ("harm", "why"),
     [
-        ({"start": 1}, "another content"),
-        ({"size_bytes": 1 << 20}, "another content"),
+        ({"start": 1}, "does not match its hash"),
+        ({"size_bytes": 1 << 20}, "does not match its hash"),
         ({"blob": bytes(20)}, "missing"),
         ({"blob": bytes(32)}, "invalid id"),
-        ({"size_bytes": 2 << 30}, "too large"),
+        ({"size_bytes": 2 << 30}, "size limit"),
         ({"path": b".git/config"}, "forbidden"),
-        ({"path": b"other"}, "do not make their snapshot"),
+        ({"path": b"other"}, "do not match the snapshot"),
     ],
 )
 async def test_a_wrong_manifest_is_refused(tmp_path: Path, monkeypatch: pytest.MonkeyPatch, harm: dict, why: str):

@@ -25,7 +25,7 @@ def test_the_question_names_the_line_that_ends_it_unless_the_row_protects_the_ga
         assert gate.verdict(line) == "none"
     else:
         assert not command
-        with pytest.raises(InvalidRule, match="a row that can be waived"):
+        with pytest.raises(InvalidRule, match="one that can be waived"):
             parse_rule_untrusted(f"waive danger={row} project=shop")
 
 

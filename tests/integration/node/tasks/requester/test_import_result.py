@@ -398,7 +398,7 @@ async def test_files_left_by_a_task_are_never_run_outside_its_sandbox(tmp_path: 
         await p.works.refresh_sandbox()
         over = await p.run(EVIL.replace("CANARY", evil))
         assert over.state == "done"
-        assert "a repository of its own: " in over.detail
+        assert "contains the agent's login): " in over.detail
         assert over.result is not None
         assert git(store_of(p.asks.context.folder.parent, p.shop), "show", f"{over.result.tip}:new.txt") == "new"
         again = await p.run("cat a.txt; echo next > next.txt")

@@ -64,8 +64,8 @@ async def test_files_that_are_left_out_are_named_and_stay_while_a_process_works_
         assert git(store_of(p.asks.context.folder.parent, p.shop), "show", f"{over.result.tip}:a.txt") == "fixed"
         folder = worked(p, over)
         assert over.detail.startswith(
-            "left out of the result, because too large, unreadable, with the agent's login "
-            "or a repository of its own: x.rc; "
+            "left out of the result (too large, unreadable, a nested repository, "
+            "or contains the agent's login): x.rc; "
             f"its files and commits stay on the machine that ran it in {folder}"
         )
         assert over.detail.endswith(" days."), "the requester does not repeat it"

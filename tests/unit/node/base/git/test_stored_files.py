@@ -18,7 +18,7 @@ async def test_pieces_are_written_only_if_they_make_their_file(tmp_path: Path):
     make_bare(repo, sha256=False)
     pieces = [write_object(repo, "blob", piece, sha256=False) for piece in (b"one", b"two")]
     whole = object_id("blob", b"onetwo", sha256=False)
-    with pytest.raises(Refused, match="do not make that file"):
+    with pytest.raises(Refused, match="does not match its hash"):
         await write_stored(git, repo, StoredFiles({"large": f"100644 {whole}"}, {whole: pieces[::-1]}), tmp_path)
     assert not (tmp_path / "large").exists()
     await write_stored(git, repo, StoredFiles({"large": f"100644 {whole}"}, {whole: pieces}), tmp_path)

@@ -61,7 +61,7 @@ def test_a_job_is_accepted_only_at_its_end_and_updated_only_from_its_last_commit
     with pytest.raises(Refused, match="the job is running"):
         engine.check_order(world.job, Order(verb="update", update=Update(*[world.line] * 5)))
     earlier = world.line
-    with pytest.raises(Refused, match="has gone on"):
+    with pytest.raises(Refused, match="has changed meanwhile"):
         world.run().order("update", update=Update(*[earlier] * 5))
 
 

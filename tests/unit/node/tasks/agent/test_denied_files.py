@@ -73,7 +73,7 @@ def test_a_machine_without_a_sandbox_refuses_only_if_a_file_needs_one(tmp_path: 
     line = "deny tool=Edit path=./generated sandbox=yes"
     _closed(tmp_path, line, sandbox="none")
     (tmp_path / "generated").touch()
-    with pytest.raises(Refused, match="closes generated, and mini uses no sandbox"):
+    with pytest.raises(Refused, match="protect generated from the agent, and mini has none"):
         _closed(tmp_path, line, sandbox="none")
 
 
@@ -119,6 +119,6 @@ def test_more_closed_files_than_a_sandbox_can_close_are_refused(tmp_path: Path, 
     monkeypatch.setattr(denied_files, "HIDDEN_MAX", 2)
     fitting = ClosedPaths(hidden=("key",), read_only=("docs",))
     denied_files._store(tmp_path, fitting)
-    with pytest.raises(Refused, match="3 files are closed to the agent"):
+    with pytest.raises(Refused, match="3 files are denied to the agent"):
         denied_files._store(tmp_path, ClosedPaths(hidden=("key", "other"), read_only=("docs",)))
     assert load_closed(tmp_path) == fitting

@@ -179,7 +179,7 @@ def test_missing_output_ends_with_125_and_names_the_command_s_code(tmp_path, wor
     assert ran.code == 125
     assert ran.err.splitlines()[-2:] == [
         "hivemesh: output from byte 5 to 9 was not stored",
-        "hivemesh: on mini, the output is incomplete, by 4B; the command's own exit code was 0",
+        "hivemesh: on mini, the output is incomplete (4B missing); the command's own exit code was 0",
     ]
 
 

@@ -140,7 +140,7 @@ async def test_after_a_no_the_committed_version_of_a_decrypted_or_hidden_file_go
             assert stored == git(shop, "rev-parse", f"HEAD:{path}")
         await check_files(desk.context, task, task.worker)
         again = await desk.start(cwd=shop)
-        as_committed = {row.path for row in again.not_sent if "its committed version went" in row.why}
+        as_committed = {row.path for row in again.not_sent if "the committed version was sent" in row.why}
         assert as_committed == {"assumed.ini", "private/pay.csv", "skipped.ini"}
 
 
@@ -314,7 +314,7 @@ async def test_a_yes_to_an_archive_or_a_copy_covers_only_its_like_and_the_questi
         write(shop, {"data/a": CANARY})
         with refused("untracked"):
             await start()
-        assert "later ones: data/ (archives)" in question.question["text"]
+        assert "future files: data/ (archives)" in question.question["text"]
 
 
 async def test_a_link_to_a_folder_elsewhere_can_be_declined(tmp_path):

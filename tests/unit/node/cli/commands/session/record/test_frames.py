@@ -130,7 +130,7 @@ def test_a_gif_has_each_frame_with_its_time():
 
 def test_without_the_extra_one_line_says_how_to_get_it(monkeypatch):
     monkeypatch.setitem(sys.modules, "PIL", None)
-    with pytest.raises(Usage, match="needs an extra") as raised:
+    with pytest.raises(Usage, match="needs Pillow") as raised:
         output.animation_encoder("demo.gif")
     assert "pillow" in raised.value.hint.rpartition(" ")[2]
 
