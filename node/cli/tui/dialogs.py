@@ -62,7 +62,8 @@ class Dialog(ModalScreen[None], inherit_bindings=False):
     def __init__(self, heading: str, keys: str) -> None:
         super().__init__()
         self.view = LinesView()
-        self.view.border_title, self.view.border_subtitle = Content(escaped(heading)), Content(keys)
+        self._heading = escaped(heading)
+        self.view.border_title, self.view.border_subtitle = Content(self._heading), Content(keys)
         self.closed = False
         self.result: object = None
 
@@ -77,8 +78,11 @@ class Dialog(ModalScreen[None], inherit_bindings=False):
         self.draw()
 
     def draw(self) -> None:
-        """Show the present lines."""
-        self.view.show(self.lines(max(LABEL_COLUMNS + 4, min(COLUMNS, self.app.size.width) - 4)))
+        """Show the present lines. If some do not fit, the title says so, since the box has no scroll bar."""
+        lines = self.lines(max(LABEL_COLUMNS + 4, min(COLUMNS, self.app.size.width) - 4))
+        more = f" · {len(lines)} lines, ↑ ↓ scroll" if len(lines) > self.app.size.height - 2 else ""
+        self.view.border_title = Content(self._heading + more)
+        self.view.show(lines)
 
     def lines(self, columns: int) -> list[Line]:
         """Format the content for a width."""

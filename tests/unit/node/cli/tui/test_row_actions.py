@@ -11,6 +11,7 @@ from typing import Any
 import pytest
 from rich.style import Style
 from textual import events
+from textual.geometry import Size
 
 from node.cli.tui.actions import Actions
 from node.cli.tui.dialogs import Confirmation, QuestionDialog
@@ -162,6 +163,16 @@ def test_the_ticks_say_which_files_are_sent(pick: str):
     for key in ("c", "space", "enter"):
         dialog.press(key)
     assert dialog.result == {"choice": "choose", "paths": [".env"]}
+
+
+@pytest.mark.parametrize(("count", "title"), [(20, "Question"), (21, "Question · 23 lines, ↑ ↓ scroll")])
+def test_a_question_that_is_taller_than_the_screen_says_so(count: int, title: str, monkeypatch):
+    monkeypatch.setattr(QuestionDialog, "app", SimpleNamespace(size=Size(80, 24)))
+    question = {"text": "Apply it?", "details": ["M a.txt"] * count, "diff": "", "paths": []}
+    dialog = QuestionDialog(question | {"choices": ["yes", "no"], "default": "no"})
+    monkeypatch.setattr(dialog.view, "show", lambda _: None)
+    dialog.draw()
+    assert dialog.view.border_title == title
 
 
 def test_no_text_controls_the_terminal():
