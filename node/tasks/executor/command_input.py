@@ -20,7 +20,7 @@ from collections.abc import Iterator
 
 from node.base.system.open_at import open_fifo, open_file, read_file
 from node.base.system.processes import LINUX
-from node.tasks.executor.process_tree import widen
+from node.tasks.executor.pipes import widen
 
 FRAME_BYTES_MAX = min(4096, select.PIPE_BUF)
 HEAD_BYTES = 10

@@ -13,6 +13,7 @@ import time
 from node.base.system.optional_calls import open_pidfd
 from node.base.system.processes import LINUX, descendants, parents, send_signal
 from node.tasks.executor.limits import CHECK_S, ProcessLimits
+from node.tasks.executor.pipes import widen
 from node.tasks.executor.sandbox_status import children_of, open_command, read_status
 from node.tasks.executor.spawn import spawn, uses_bwrap
 
@@ -26,7 +27,6 @@ if TYPE_CHECKING:
     from node.tasks.executor.pseudo_terminal import PseudoTerminal
 
 READ_BYTES = 240 * 1024
-PIPE_BYTES = 1 << 20
 CLOSE_LOOK_MS = 20
 LEFTOVER_TERM_S = 1.0
 """Processes that a command left running get SIGTERM, and are killed after this long."""
@@ -37,7 +37,6 @@ HANG_UP_S = 2.0
 
 _SIGHUP, _SIGTERM, _SIGKILL, _SIGSTOP = 1, 15, 9, 19 if LINUX else 17
 _SIGCONT = 18 if LINUX else 19
-_F_SETPIPE_SZ = 1031
 _CLOCK = getattr(time, "CLOCK_BOOTTIME", time.CLOCK_MONOTONIC)
 
 RUNNING, LINGERING, HANGING_UP, ENDING, KILLING = range(5)
@@ -46,18 +45,6 @@ RUNNING, LINGERING, HANGING_UP, ENDING, KILLING = range(5)
 def now_s() -> float:
     """Read a clock that also advances while the machine sleeps, in seconds."""
     return time.clock_gettime(_CLOCK)
-
-
-def widen(pipe: int) -> None:
-    """Enlarge a pipe to one megabyte where the system allows it; otherwise it keeps its usual 64 KiB."""
-    if not LINUX:
-        return
-    import fcntl
-
-    try:
-        fcntl.fcntl(pipe, _F_SETPIPE_SZ, PIPE_BYTES)
-    except OSError:
-        return
 
 
 class ProcessTree:

@@ -27,7 +27,7 @@ from node.base.system.open_at import open_fifo, open_file, open_folder, read_fil
 from node.base.system.optional_calls import spawn_detached
 from node.tasks.executor.job import JobSpec, packed
 from node.tasks.executor.main import LAST_WORD, MARK
-from node.tasks.executor.process_tree import widen
+from node.tasks.executor.pipes import widen
 from node.tasks.launcher.bundle import CODE, bundled
 from node.tasks.launcher.fork_server import ForkServer
 
