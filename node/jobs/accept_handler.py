@@ -201,7 +201,7 @@ async def _merge(
             into=into,
             tip=tip,
             agreed=agreed_files(jobs, result),
-            answers=answers_of(call),
+            answers=answers_of(call, is_applying=True),
             check=partial(check_delivery, job, job_branch, call),
             checked=checked,
             original=original_line(job) if job.line == result.own_line else "",

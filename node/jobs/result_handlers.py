@@ -156,7 +156,7 @@ def agreed_files(jobs: FleetJobs, result: JobResult) -> list[str]:
 
 async def _apply(node: Node, jobs: FleetJobs, call: Call) -> object:
     """Put the steps that are merged so far into a work tree."""
-    answers = answers_of(call)
+    answers = answers_of(call, is_applying=True)
     answers.stop_at_no("nothing was changed")
 
     async def agree(top: str, plan: MergePlan) -> None:

@@ -181,7 +181,7 @@ async def apply_change(tasks: Tasks, call: Call, task: Task, gate: EditGate | No
 
 async def _check_consent(tasks: Tasks, call: Call, job: ApplyJob, notes: list[str]) -> None:
     """Refuse a change that has conflicts, or needs a yes that the call lacks."""
-    answers = answers_of(call)
+    answers = answers_of(call, is_applying=True)
     yes = call.flag("yes") or call.optional_text("seen", bytes_max=64) == job.plan.after
     task, undo = job.task, job.change.undo
     # The exit code of ``run --apply`` is that of its command, so it could not report markers.

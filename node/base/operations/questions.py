@@ -162,8 +162,8 @@ class Answers:
 NO_ANSWERS = Answers()
 
 
-def answers_of(call: Call) -> Answers:
-    """Read the arguments of a call that concern questions; raises Usage."""
+def answers_of(call: Call, *, is_applying: bool = False) -> Answers:
+    """Read the arguments of a call that concern questions, with ``--yes-executes`` if it applies; raises Usage."""
     try:
         given = msgspec.convert(call.args.get("answers", {}), dict[str, Answer])
     except msgspec.ValidationError as error:
@@ -171,7 +171,7 @@ def answers_of(call: Call) -> Answers:
     agreed = call.texts("agreed", count_max=len(CONFIRMATIONS) * 2)
     if not set(agreed) <= set(CONFIRMATIONS):
         raise Usage(f"agreed takes the reasons {', '.join(CONFIRMATIONS)}")
-    if call.flag("yes_executes"):
+    if is_applying and call.flag("yes_executes"):
         agreed = [*agreed, "runs_later"]
     return Answers(
         given,

@@ -36,7 +36,9 @@ async def apply(
     """As the verb does it."""
     results = p.asks.results
     job = await results.plan(await results.load(task.key, cwd), cwd, undo=undo)
-    check_plan(job.plan, task.text_id, answers_of(Call("apply", {"yes_executes": yes_executes})), yes=yes)
+    check_plan(
+        job.plan, task.text_id, answers_of(Call("apply", {"yes_executes": yes_executes}), is_applying=True), yes=yes
+    )
     await results.carry_out(job)
     return job
 
