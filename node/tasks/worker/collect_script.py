@@ -50,6 +50,8 @@ LEFT_OUT_BYTES_MAX = 4_096
 """Size of that file; further names are cut off."""
 RESULT_INDEX = "RESULT_INDEX"
 """File in the task's repository with the index of its result, if that has changes."""
+JOINED = "JOINED"
+"""Folder in the task's repository with links to the objects made from pieces, which ``git gc`` may delete."""
 STATUS = "STATUS"
 """File in the task's repository with the script's ``git status``, which also lists the ignored files."""
 STATUS_BYTES_MAX = 4 << 20
@@ -287,6 +289,7 @@ collect_other_branches() {
 commit() { git commit-tree "$files" "$@" -m 'what the run left uncommitted'; }
 
 [ -z "$sent" ] || command -v git >/dev/null || fail no_git
+[ ! -d "$repo/JOINED" ] || git --git-dir="$repo" cat-file -e "$sent" || cp -R "$repo/JOINED/." "$repo/objects" 2>/dev/null
 [ -n "$sent" ] && ! is_unchanged || { printf 'hivemesh-result 1\n\n'; exit 0; }
 scratch=$(mktemp -d "${TMPDIR:-/tmp}/gather.XXXXXXXX") && cd "$tree" || fail room
 # This fails if the task's own limit is lower already.

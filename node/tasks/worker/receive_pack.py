@@ -10,6 +10,7 @@ from __future__ import annotations
 import logging
 import math
 import os
+import shutil
 from collections.abc import AsyncIterator
 from contextlib import nullcontext, suppress
 from dataclasses import dataclass, replace
@@ -34,6 +35,7 @@ from node.base.wakeup import Wakeup
 from node.tasks.state.context import TaskContext
 from node.tasks.state.pack_prefix import hash_prefix
 from node.tasks.state.task import Task
+from node.tasks.worker.collect_script import JOINED
 from node.tasks.worker.git_state import store_git_state
 from node.tasks.worker.siblings import EXTRA, check_siblings
 from node.tasks.worker.tree_refs import create_tree_refs
@@ -222,6 +224,13 @@ async def _join_pieces(git: Git, folder: Path, spec: TaskSpec, kept_tree: Path |
     except GitFailed as failed:
         raise Refused(f"the joined tree cannot be read: {last_line(failed.text)}", reason="bad_tree") from failed
     refuse_clashes(totals, case_sensitive=is_case_sensitive(folder))
+    with suppress(OSError):  # A disk without hard links.
+        shutil.copytree(
+            folder / "repo/objects",
+            folder / "repo" / JOINED,
+            copy_function=os.link,
+            ignore=shutil.ignore_patterns("info", "pack"),
+        )
 
 
 async def _ask(

@@ -74,7 +74,8 @@ def test_git_there_shows_what_git_here_shows(person: Person):
 def test_changes_of_a_command_are_applied_and_a_retry_has_the_file_as_it_was(person: Person):
     top = person.project("applied", {"rows": CONTENT}, "")
     append(top / "rows", "here")
-    person.sh(top, "tail -n 1 rows; echo there >>rows; exit 1", code=1)
+    # With --keep-dirty no ref there leads to the snapshot, so git deletes it.
+    person.sh(top, "tail -n 1 rows; echo there >>rows; git prune; exit 1", "--keep-dirty", code=1)
     task = last_task(person)
     (top / "rows").write_text(f"meanwhile\n{CONTENT}here\n")
     assert "+there" in person.laptop.run("diff", task, cwd=top).out
