@@ -213,7 +213,7 @@ class _Import:
         """
         await self.prepare()
         if self._task.spec.pieces:
-            await join_files(self._git, self._back, self._task.spec.pieces)
+            await self._join_pieces()
         try:
             async with aclosing(read_chunks(result, self._head.size)) as chunks:
                 await run_both(self._check_repository, partial(index_pack, self._git, self._back, chunks))
@@ -237,6 +237,19 @@ class _Import:
                 return ImportedResult(found, "; ".join(self._notes))
         await remove_parts(self._folder, ("result",), self._task.inode)
         return ImportedResult(found, "; ".join(self._notes))
+
+    async def _join_pieces(self) -> None:
+        try:
+            await join_files(self._git, self._back, self._task.spec.pieces)
+        except Refused as refused:
+            if refused.reason != "bad_tree":
+                raise
+            short = self._task.text_id[:12]
+            raise Refused(
+                "your repository has lost the committed version of a large file that was sent; to get the result, "
+                f"type on the machine that ran it: hivemesh apply {short} --into {short}",
+                reason="no_tree",
+            ) from refused
 
     async def _store(self, result: TaskResult) -> TaskResult:
         """Give the checked commits refs in the store, which ``back`` then reads too."""
