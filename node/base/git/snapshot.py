@@ -47,6 +47,7 @@ from node.base.git.tree_check import case_clashes
 from node.base.git.tree_refs import cut_tree_refs, storing_tree_refs
 from node.base.git.untracked import (
     AS_CHOSEN,
+    HALF_WRITTEN,
     UNTRACKED_LIMIT,
     Choice,
     FindReceived,
@@ -514,7 +515,8 @@ class _Stage:
             self._ignored = {path for path in beside if path.removesuffix(b"/") in ignored}
         outermost = [path for path in beside if path not in self._ignored]
         self._untracked_folders = [path[:-1] for path in outermost if path.endswith(b"/")]
-        return sorted({*await self._list_inside(), *(path for path in outermost if not path.endswith(b"/"))})
+        others = {*await self._list_inside(), *(path for path in outermost if not path.endswith(b"/"))}
+        return sorted(path for path in others if not HALF_WRITTEN.search(path))
 
     async def _list_inside(self, *options: str) -> list[bytes]:
         if not self._untracked_folders:

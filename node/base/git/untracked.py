@@ -28,6 +28,8 @@ UNTRACKED_LIMIT = 20_000
 """Number of untracked files in a tree above which the task is refused (`limit`), also with `--yes`."""
 REMEMBERED_MAX = 100_000
 """Number of untracked files remembered as already listed. Above it, and after a restart, files are listed again."""
+HALF_WRITTEN = re.compile(rb"(^|/)\.hivemesh-[0-9a-f]{16}-[0-9]+~\Z")
+"""A temporary file of ``apply``. It is never sent, since no ignore rule or answer about its real name matches it."""
 
 _SECRET_WORD = re.compile(r"(?i)(.*[-_.])?(secrets?|credentials?|passwords?|passwd|api[-_]?keys?|tokens?)([-_.].*)?")
 _SOURCE_FILE = re.compile(r"(?i).*\.(py|go|rs|ts|tsx|js|jsx|java|c|h|cc|cpp|md|rst|css|html)")

@@ -26,6 +26,8 @@ from node.base.system.files import by_folder
 from node.base.system.open_at import open_file
 from node.tasks.state.artifact_archive import ArchivedFile
 
+BATCH_BYTES = 64 << 20
+"""Bytes that are written before their files get their names. Until then the replaced files need their space too."""
 _FOLDER = os.O_RDONLY | os.O_DIRECTORY | os.O_NOFOLLOW | os.O_CLOEXEC
 _TEMPORARY = b".hivemesh-"
 _WRITING = "writing"
@@ -154,14 +156,23 @@ class WorkTree:
     def put(self, files: Mapping[bytes, NewFile]) -> dict[bytes, FileStamp | None]:
         """Write files and links durably, in order, and return their new states. Missing directories are created.
 
-        All are written under temporary names and synced together before the first gets its name, so neither a kill nor
-        a power cut leaves part of a file under it.
+        Each batch is written under temporary names and synced before its first file gets its name, so neither a kill
+        nor a power cut leaves part of a file under it.
 
         Raises:
             FileChanged: A file has another state; it is left as it is, and so are those after it.
             OSError: The disk cannot be written, or there is a link on the way.
         """
-        names = {path: b"%s-%d" % (self.temporary, number) for number, path in enumerate(files)}
+        written: dict[bytes, FileStamp | None] = {}
+        for batch in _batches(files):
+            written |= self._put_batch(batch)
+        if written:
+            sync_together(self._at, [b"", *(folder + b"/." for folder in folders_above(written))])
+        return written
+
+    def _put_batch(self, files: Mapping[bytes, NewFile]) -> dict[bytes, FileStamp | None]:
+        # They look like an editor's backups, which neither start `run --watch` nor are sent with an ignored folder.
+        names = {path: b"%s-%d~" % (self.temporary, number) for number, path in enumerate(files)}
         written: dict[bytes, FileStamp | None] = {}
         size_bytes, path = 0, b""
         try:
@@ -187,8 +198,6 @@ class WorkTree:
                     for unwritten in group:
                         with suppress(FileNotFoundError):
                             os.unlink(names[unwritten], dir_fd=at)
-        if written:
-            sync_together(self._at, [b"", *(folder + b"/." for folder in folders_above(written))])
         return written
 
     def remove(self, path: bytes, seen: FileStamp | None, needed: Collection[bytes] = ()) -> None:
@@ -237,6 +246,19 @@ class WorkTree:
             yield at, name
         finally:
             os.close(at)
+
+
+def _batches(files: Mapping[bytes, NewFile]) -> Iterator[dict[bytes, NewFile]]:
+    batch: dict[bytes, NewFile] = {}
+    size_bytes = 0
+    for path, file in files.items():
+        batch[path] = file
+        size_bytes += file.source.lstat().st_size if isinstance(file.source, Path) else file.source.size_bytes
+        if size_bytes >= BATCH_BYTES:
+            yield batch
+            batch, size_bytes = {}, 0
+    if batch:
+        yield batch
 
 
 def _stamp(at: int, name: bytes) -> FileStamp | None:

@@ -43,6 +43,7 @@ async def test_submodules_are_sent_as_files(tmp_path: Path):
     assert (files["vendor/lib.txt"], files["vendor/in ner/deep.txt"]) == ("lib", "deep")
     (app / "vendor" / "lib.txt").write_text("changed\n")
     (app / "vendor" / "in ner" / "new.txt").write_text("new\n")
+    (app / "vendor" / ".hivemesh-0123456789abcdef-7~").write_text("a file that apply is writing\n")
     snapshot = await snap(app)
     assert [file.path for file in snapshot.untracked] == ["vendor/in ner/new.txt"]
     files = await unpack(snapshot, tmp_path / "again")

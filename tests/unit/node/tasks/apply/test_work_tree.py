@@ -10,7 +10,10 @@ from pathlib import Path
 
 import pytest
 
+from node.base.git.untracked import HALF_WRITTEN
+from node.tasks.apply import work_tree
 from node.tasks.apply.work_tree import FileChanged, NewFile, WorkTree, open_for_writing
+from node.tasks.state.ignored_files import OF_EDITOR
 from tests.support.fakes.recorded_calls import texts
 from tests.support.fakes.trees import write
 
@@ -91,6 +94,18 @@ def test_a_kill_leaves_only_whole_files_and_the_next_write_removes_the_temporary
     assert texts(top) == dict.fromkeys(("a", "d[1]/b", "d[1]/c"), "new\n")
 
 
+def test_few_bytes_are_in_temporary_files_at_once_and_no_run_sends_them(tmp_path, source, monkeypatch):
+    top, temporary = tmp_path / "top", []
+    monkeypatch.setattr(work_tree, "BATCH_BYTES", 8)
+    monkeypatch.setattr(work_tree, "sync_together", lambda *_: temporary.append(list(top.rglob(".*"))))
+    with WorkTree(top) as tree:
+        written = tree.put({b"d/%d" % number: NewFile(source, None) for number in range(5)})
+    assert list(map(len, temporary)) == [2, 2, 1, 0]
+    assert texts(top) == dict.fromkeys(map(os.fsdecode, written), "new\n")
+    assert len(written) == 5
+    assert all(HALF_WRITTEN.search(bytes(file)) and OF_EDITOR.fullmatch(file.name) for file in temporary[0])
+
+
 def test_new_files_get_the_permissions_of_their_directory(tmp_path: Path, source: Path):
     source.chmod(0o700)
     with WorkTree(tmp_path / "top") as tree:
@@ -151,7 +166,7 @@ def test_a_failed_write_names_the_file_and_not_its_temporary_copy(
 def test_a_link_with_the_name_of_the_temporary_file_is_not_written_through(tmp_path: Path, source: Path):
     (tmp_path / "key").write_text("mine")
     with WorkTree(tmp_path / "top") as tree:
-        (tmp_path / "top" / os.fsdecode(tree.temporary + b"-0")).symlink_to(tmp_path / "key")
+        (tmp_path / "top" / os.fsdecode(tree.temporary + b"-0~")).symlink_to(tmp_path / "key")
         with pytest.raises(FileChanged):
             tree.put({b"a": NewFile(source, None)})
     assert ((tmp_path / "key").read_text(), os.listdir(tmp_path / "top")) == ("mine", [])
