@@ -19,12 +19,14 @@ from node.base.peers.purposes import (
     PURPOSE_PROMOTION,
     PURPOSE_ROTATION,
     PURPOSE_SAY,
+    PURPOSE_SEARCH,
     PURPOSES,
     Purpose,
 )
 from node.base.peers.serving import serve
 from node.base.supervisor import REPLACED
 from node.sessions.say.delivery import OUTCOME_S
+from node.sessions.search.scan import SEARCH_S
 from tests.support.fakes.channels import ALL_MINE, FakeNetwork
 from tests.support.fakes.machines import Fleet, Machine
 
@@ -144,6 +146,10 @@ async def test_every_purpose_is_served_with_its_closing_words_its_time_limit_and
 
 def test_a_message_to_a_session_has_time_for_its_outcome():
     assert PURPOSE_SAY.serve_s > OUTCOME_S
+
+
+def test_a_search_has_time_to_say_how_far_it_got():
+    assert PURPOSE_SEARCH.serve_s > SEARCH_S
 
 
 async def test_a_handler_is_ended_at_the_time_limit(nursery: trio.Nursery, autojump_clock: MockClock):
