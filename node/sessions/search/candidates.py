@@ -8,7 +8,9 @@ from __future__ import annotations
 
 import json
 import os
+import re
 from collections.abc import Callable, Iterator, Sequence
+from contextlib import suppress
 from dataclasses import dataclass, field
 from functools import partial
 from typing import NamedTuple
@@ -26,6 +28,7 @@ _ESCAPE = rb"\\[ub]|\x7f"
 """In a line of JSON, a character in another spelling, or a hidden one that may stand inside a word."""
 _ESCAPE_ID = 0
 _RETURN = ord("\r")
+CPU_INFO = "/proc/cpuinfo"
 
 
 def literal(text: str) -> bytes:
@@ -52,6 +55,35 @@ class _Patterns:
         found: list[int] = []
         self._database.scan(data, lambda _index, _start, end, _flags, _context: found.append(end))
         return sorted(found)
+
+
+class _SlowPatterns:
+    """The same for a machine that cannot run hyperscan."""
+
+    def __init__(self, patterns: Sequence[bytes]) -> None:
+        self._patterns = [re.compile(pattern) for pattern in patterns]
+
+    def indexes(self, data: bytes) -> set[int]:
+        return {index for index, pattern in enumerate(self._patterns) if pattern.search(data)}
+
+    def ends(self, data: bytes) -> list[int]:
+        return sorted(match.end() for pattern in self._patterns for match in pattern.finditer(data))
+
+
+def _compile(patterns: Sequence[bytes], *, once: bool) -> _Patterns | _SlowPatterns:
+    if not _lacks_sse4():
+        with suppress(ImportError):
+            return _Patterns(patterns, once=once)
+    return _SlowPatterns(patterns)
+
+
+def _lacks_sse4() -> bool:
+    """Check for an x86 processor such as QEMU's default one, on which hyperscan would end the node with SIGILL."""
+    with suppress(OSError), open(CPU_INFO, "rb") as file:
+        for line in file:
+            if line.startswith(b"flags"):
+                return not {b"sse4_2", b"popcnt"} <= set(line.split())
+    return False
 
 
 @dataclass(slots=True)
@@ -96,11 +128,11 @@ class Finder:
 
     patterns: Sequence[bytes]
     check: Callable[[], None]
-    _compiled: _Patterns = field(init=False)
-    _marks: dict[bytes, _Patterns] = field(default_factory=dict)
+    _compiled: _Patterns | _SlowPatterns = field(init=False)
+    _marks: dict[bytes, _Patterns | _SlowPatterns] = field(default_factory=dict)
 
     def __post_init__(self) -> None:
-        self._compiled = _Patterns([_ESCAPE, *self.patterns], once=True)
+        self._compiled = _compile([_ESCAPE, *self.patterns], once=True)
 
     def found_in(self, message: Message) -> set[int]:
         """Return the numbers of the patterns that a message matches before it is redacted."""
@@ -148,7 +180,7 @@ class Finder:
     def _of_lines(self, transcript: Transcript) -> Iterator[Candidate | None]:
         form = sessions_of(transcript.source.agent)
         if form.message_mark not in self._marks:
-            self._marks[form.message_mark] = _Patterns([form.message_mark], once=False)
+            self._marks[form.message_mark] = _compile([form.message_mark], once=False)
         for path in transcript.source.paths:
             for block in _each_block(path):
                 self.check()

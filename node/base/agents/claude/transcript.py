@@ -118,8 +118,8 @@ def lacks_prose(line: bytes) -> bool:
 
 def lacks_message(line: bytes) -> bool:
     """Return whether a line surely has no prompt, reply or call, without parsing it."""
-    is_result = line.find(b"tool_use_id", 0, 1_024) >= 0
-    is_progress = line.find(b"progress", 0, 512) >= 0
+    is_result = line.find(b'tool_use_id":', 0, 1_024) >= 0
+    is_progress = line.find(b'progress","data', 0, 512) >= 0
     return (is_result or is_progress or _BOOKKEEPING.match(line) is not None) and lacks_prose(line)
 
 

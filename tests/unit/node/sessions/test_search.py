@@ -5,11 +5,13 @@ from __future__ import annotations
 import json
 import os
 import random
+import sys
 import tempfile
 from collections.abc import Iterator
 from contextlib import closing
 from dataclasses import replace
 from pathlib import Path
+from types import ModuleType
 from typing import Any
 
 import pytest
@@ -24,7 +26,7 @@ from node.base.messages.search import AskSearch, Counts, SearchEnd
 from node.base.messages.sessions import PARTS_MAX, TIME_MS_MAX
 from node.sessions.conversations import Conversations, Source
 from node.sessions.search import candidates, ranking, scan
-from node.sessions.search.candidates import Finder, Transcript
+from node.sessions.search.candidates import Finder, Transcript, literal
 from node.sessions.search.query import Message, messages_of, snippet_of, words_of
 from node.sessions.search.scan import Found, Scanner
 from node.sessions.search.search import Search
@@ -118,6 +120,7 @@ def test_skipping_lines_loses_no_message(tmp_path: Path, monkeypatch: pytest.Mon
     made.prompt("after a torn line")
     made.lines[-2:] = [made.lines[-2][:1_500] + made.lines[-1]]
     made.prompt('{"type":"progress","content":[{"type":"tool_result"}]}')
+    made.call("Bash", {"command": "git fetch --progress; grep '\"tool_use_id\":' log"})
     blocks = [{"type": "thinking", "thinking": "x" * 2_000}, {"type": "text", "text": "after thinking"}]
     made.add("assistant", message={"role": "assistant", "content": blocks})
     made.write(tmp_path / "claude")
@@ -128,6 +131,25 @@ def test_skipping_lines_loses_no_message(tmp_path: Path, monkeypatch: pytest.Mon
             every = [message for row in transcript.source.rows() for message in messages_of(row, 0, commands=True)]
             kept = [one for batch in finder.each_batch(transcript) for one in batch.candidates]
             assert [message for one in kept for message in one.messages()] == every
+
+
+@pytest.mark.parametrize(("flags", "is_installed"), [("fpu sse2 pni cx16", True), ("sse4_2 popcnt", False)])
+def test_a_machine_that_cannot_run_hyperscan_finds_the_same(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, flags: str, is_installed: bool
+):
+    def find_all() -> list[object]:
+        finder = Finder([*map(ranking.term_pattern, ("shop", "tidi", "echo")), literal("ALL DONE")], lambda: None)
+        transcripts = [whole(agent, path) for agent in AGENTS for path in sorted((tmp_path / agent).rglob("*.jsonl"))]
+        batches = [batch for transcript in transcripts for batch in finder.each_batch(transcript)]
+        return [(batch.length, one.found, one.messages()) for batch in batches for one in batch.candidates]
+
+    recorded(tmp_path)
+    expected = find_all()
+    (tmp_path / "cpuinfo").write_text(f"processor\t: 0\nflags\t\t: {flags}\n")
+    monkeypatch.setattr(candidates, "CPU_INFO", str(tmp_path / "cpuinfo"))
+    # Any use of the empty stand-in fails; the real one would end the process on that processor.
+    monkeypatch.setitem(sys.modules, "hyperscan", ModuleType("hyperscan") if is_installed else None)
+    assert find_all() == expected != []
 
 
 def test_the_lines_around_one_that_is_too_long_are_searched(monkeypatch: pytest.MonkeyPatch):
