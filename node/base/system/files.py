@@ -10,7 +10,7 @@ from itertools import groupby
 from pathlib import Path
 
 from node.base.system.disk import Descriptor
-from node.base.system.open_at import open_file, open_folder, open_inner
+from node.base.system.open_at import open_file, open_folder, open_inner, open_parent
 
 
 def opened_folder(folder: Path, inode: int = 0) -> Descriptor:
@@ -20,6 +20,11 @@ def opened_folder(folder: Path, inode: int = 0) -> Descriptor:
         OSError: The directory does not exist, or is a symbolic link.
     """
     return Descriptor(open_folder(folder, inode))
+
+
+def opened_tree(top: Path) -> Descriptor:
+    """Open a task's or the user's work tree to look up files. It may be a mount point, but no symbolic link."""
+    return Descriptor(open_parent(top / "any"))
 
 
 def opened_inner(at: int, name: str) -> Descriptor:

@@ -11,7 +11,7 @@ from contextlib import suppress
 from itertools import islice
 from pathlib import Path
 
-from node.base.system.files import inner_place, opened_folder
+from node.base.system.files import inner_place, opened_tree
 from node.undo.build_output import TOOL_FOLDERS, is_shared_library, is_tool_folder
 
 ENTRIES_MAX = 5_000
@@ -122,7 +122,7 @@ def last_writes(top: Path, paths: Iterable[str], skipped: Container[str] = ()) -
     """
     times = {}
     left = ALL_ENTRIES_MAX
-    with suppress(OSError), opened_folder(top) as start:
+    with suppress(OSError), opened_tree(top) as start:
         for path in paths:
             with suppress(OSError, ValueError), inner_place(start, os.fsencode(path)) as (at, name):
                 state = os.lstat(name, dir_fd=at)

@@ -9,7 +9,7 @@ from contextlib import suppress
 from pathlib import Path
 
 from node.base.git.unpack import FOLDER_MODE
-from node.base.system.files import by_folder, inner_place, opened_folder
+from node.base.system.files import by_folder, inner_place, opened_folder, opened_tree
 from node.base.system.open_at import open_file
 from node.base.system.remove import remove_name
 from node.tasks.state.left_output import folders_of
@@ -38,7 +38,7 @@ def delete_empty_folders(tree: Path, paths: Iterable[str]) -> None:
 def find_states(tree: Path, paths: Iterable[str]) -> dict[str, os.stat_result]:
     """Return the states of those paths that exist."""
     found = {}
-    with opened_folder(tree) as top:
+    with opened_tree(tree) as top:
         for path in paths:
             with suppress(OSError), inner_place(top, os.fsencode(path)) as (at, name):
                 found[path] = os.lstat(name, dir_fd=at)

@@ -3,15 +3,18 @@
 from __future__ import annotations
 
 import os
+import tempfile
 from pathlib import Path
 
 import pytest
 
 from mesh.base.errors import PeerFault, Refused
-from node.tasks.apply.artifacts import plan_artifacts
+from node.tasks.apply.artifacts import find_replaced_non_builds, plan_artifacts
 from node.tasks.requester.receive_files import check_path
 from node.tasks.state.artifact_links import find_stray_links
 from node.tasks.state.artifact_patterns import matcher
+from node.tasks.state.builds import last_writes
+from tests.support.fakes.trees import write
 
 
 @pytest.mark.parametrize("path", [b"src/a", b"/out/a", b"out/../a", b"out//a", b"out/.GIT/config", b"out/a\0", b"out/"])
@@ -33,6 +36,20 @@ def test_installed_code_and_programs_for_another_processor_are_named(tmp_path: P
     files = {b"out/app": program, b".venv/a.pth": text, b"text": text}
     plan = plan_artifacts(tmp_path, files, (), case_sensitive=True)
     assert (b"text" in plan.seen, plan.later, plan.foreign) == (False, (b".venv/a.pth",), (b"out/app",))
+
+
+@pytest.mark.skipif(not os.path.ismount("/dev/shm"), reason="needs a writable mount point")
+def test_builds_are_seen_in_a_work_tree_that_is_a_mount_point(tmp_path: Path):
+    """In a container, the project usually is one."""
+    (new := tmp_path / "new").write_text("new")
+    with tempfile.TemporaryDirectory(dir="/dev/shm") as folder:
+        top, name = Path("/dev/shm"), os.path.basename(folder)
+        write(Path(folder), {"dist/a.js": "old", "notes": "old"})
+        plan = plan_artifacts(
+            top, {f"{name}/{one}".encode(): new for one in ("dist/a.js", "notes")}, (), case_sensitive=True
+        )
+        assert find_replaced_non_builds(top, plan, ()) == [f"{name}/notes"]
+        assert list(last_writes(top, [f"{name}/dist"])) == [f"{name}/dist"]
 
 
 FILES = ("out/lib.so.2", "out/v2/app", "src/made.c")
