@@ -27,6 +27,7 @@ from node.base.git.bare import add_alternate, read_alternates, update_alternates
 from node.base.git.command import GitFailed, last_line
 from node.base.git.join_files import join_files
 from node.base.git.repository import Repository, are_clones, find_repository
+from node.base.git.split_files import drop_whole_files
 from node.base.messages.tasks import is_from_plain_folder
 from node.base.system.disk import replace_file
 from node.base.system.open_at import read_file
@@ -469,6 +470,8 @@ class Results:
                     await remove_parts(self._context.folder_of(task.key), (NOTE, FOLDER), task.inode)
                 else:
                     await self._write_note(task, dataclasses.replace(job.note, state="applied", by=by))
+        # The snapshot of the work tree has stored them once more; `load` joins them if they are needed again.
+        drop_whole_files(folder / "sent", self.repository_of(job.task))
         for observe in self.observers:
             observe()
         return written

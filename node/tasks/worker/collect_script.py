@@ -298,9 +298,10 @@ export GIT_WORK_TREE="$tree"
 collect_changes
 collect_other_branches
 
+# Of an edited file below the threshold, only the change is packed. That takes about four times its size in memory.
 pack() {
     [ -z "$tip$strays" ] ||
-        printf '%s\n' $tip $strays "^$sent" | git pack-objects --revs --thin --stdout --delta-base-offset -q >"$scratch/pack" 2>/dev/null
+        printf '%s\n' $tip $strays "^$sent" | git -c core.bigFileThreshold=64m pack-objects --revs --thin --stdout --delta-base-offset -q >"$scratch/pack" 2>/dev/null
 }
 
 # If the result is too large, leave out uncommitted files by size, so that at least the commits come back.

@@ -10,6 +10,7 @@ from pathlib import Path
 import pytest
 
 from node.base.git import split_files, store_large
+from node.tasks.worker import collect_script
 from tests.features.tasks.test_whole_folder import Person, machines, person
 from tests.process.nodes import Node, git, until
 
@@ -23,6 +24,7 @@ SHOW = "git fsck --no-dangling; git status --short; git diff --raw --cached; git
 def lower_threshold(monkeypatch: pytest.MonkeyPatch) -> None:
     for module in (split_files, store_large):
         monkeypatch.setattr(module, "LARGE_FILE_BYTES", 1_000_000)
+    monkeypatch.setitem(collect_script.SETTINGS, "core.bigFileThreshold", "1m")
 
 
 def append(file: Path, line: str) -> None:
@@ -77,6 +79,13 @@ def test_changes_of_a_command_are_applied_and_a_retry_has_the_file_as_it_was(per
     # With --keep-dirty no ref there leads to the snapshot, so git deletes it.
     person.sh(top, "tail -n 1 rows; echo there >>rows; git prune; exit 1", "--keep-dirty", code=1)
     task = last_task(person)
+    [returned] = person.mini.home.glob(f"tasks/{task[:12]}*/result")
+    assert returned.stat().st_size < 10_000
+    sent = git(person.laptop, top, "hash-object", "rows").strip()
+    person.laptop.run("apply", task, cwd=top)
+    assert not list(person.laptop.home.glob(f"tasks/*/back/objects/{sent[:2]}/{sent[2:]}"))
+    person.laptop.run("apply", task, "--undo", cwd=top)
+    assert (top / "rows").read_text() == f"{CONTENT}here\n"
     (top / "rows").write_text(f"meanwhile\n{CONTENT}here\n")
     assert "+there" in person.laptop.run("diff", task, cwd=top).out
     person.laptop.run("apply", task, "--yes", cwd=top)
