@@ -195,6 +195,7 @@ RESULT = {
     "insertions": count,
     "deletions": count,
     "artifacts": [text],
+    "artifact_count": count,
 }
 TASK = {
     "task": node,

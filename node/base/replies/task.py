@@ -90,7 +90,8 @@ class Result(TypedDict, total=False):
     files_changed: Annotated[int, "The number of changed files."]
     insertions: Annotated[int, "The number of added lines."]
     deletions: Annotated[int, "The number of deleted lines."]
-    artifacts: Annotated[list[str], "The names of the files returned by `--artifact`."]
+    artifacts: Annotated[list[str], "The first 1,000 names."]
+    artifact_count: Annotated[int, "Their full number."]
 
 
 class Figures(TypedDict):

@@ -202,4 +202,5 @@ def result_json(result: TaskResult | None, artifacts: Sequence[str] = ()) -> rep
         "insertions": result.insertions,
         "deletions": result.deletions,
         "artifacts": list(artifacts),
+        "artifact_count": result.artifacts,
     }

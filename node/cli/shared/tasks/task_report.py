@@ -140,11 +140,9 @@ def result(found: replies.Result | None) -> str | None:
     counts = (
         (int(found.get("commits") or 0) - bool(found.get("uncommitted")), "commit"),
         (int(found.get("files_changed") or 0), "file"),
+        (int(found.get("artifact_count") or 0), "artifact"),
     )
     parts = [counted(count, one) for count, one in counts if count > 0]
-    artifacts = found.get("artifacts")
-    if artifacts:
-        parts.append(counted(artifacts if isinstance(artifacts, int) else len(artifacts), "artifact"))
     return ", ".join(parts) or "no change"
 
 

@@ -106,7 +106,7 @@ function taskDetail(id, shown) {
     about(task, outcome),
     outcome?.turns?.length > 2 && turnLinks(id, outcome.turns),
     task.artifacts_in && h("details",
-      h("summary", counted(task.result.artifacts.length, "artifact")),
+      h("summary", counted(task.result.artifact_count, "artifact")),
       h("p.hint", `On ${state.status.node.name} in `, h("code", task.artifacts_in)),
       h("pre.command", task.result.artifacts.join("\n"))),
     (hasDiff || hasAgent || !isOver(task)) && h("div.tools",

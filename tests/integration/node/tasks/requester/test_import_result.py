@@ -200,6 +200,7 @@ async def test_a_task_without_changes_creates_no_commit(tmp_path: Path):
             "insertions": 0,
             "deletions": 0,
             "artifacts": [],
+            "artifact_count": 0,
         }
         assert stored_refs(p.asks.context.folder.parent, p.shop) == []
 
@@ -325,6 +326,7 @@ async def test_artifacts_are_stored_as_plain_files_in_the_task_directory(tmp_pat
         assert over.detail.endswith("; no file matches the artifact 'x*'")
         shown = p.asks.json(over)
         assert result_json(over.result, ["out/a b", "out/deep/c", "out/loop"]) == shown["result"]
+        assert shown["result"]["artifact_count"] == 3
         folder = Path(str(shown["artifacts_in"]))
         assert list_files(folder) == ["out", "out/a b", "out/deep", "out/deep/c", "out/loop"]
         assert (folder / "out" / "deep" / "c").read_bytes() == b"1\r\n"

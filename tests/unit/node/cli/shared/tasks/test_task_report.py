@@ -76,7 +76,7 @@ def test_the_state_says_what_it_waits_for(fields: dict[str, Any], word: str):
 def test_results_are_short():
     assert result(None) is result({}) is None
     assert result({"commits": 0, "files_changed": 0, "artifacts": []}) == "no change"
-    assert result({"commits": 2, "files_changed": 1, "artifacts": ["a", "b"]}) == "2 commits, 1 file, 2 artifacts"
+    assert result({"commits": 2, "files_changed": 1, "artifact_count": 2}) == "2 commits, 1 file, 2 artifacts"
 
 
 def test_the_details_have_every_transition_with_its_time_and_the_reasons():
