@@ -90,7 +90,7 @@ class Result(TypedDict, total=False):
     files_changed: Annotated[int, "The number of changed files."]
     insertions: Annotated[int, "The number of added lines."]
     deletions: Annotated[int, "The number of deleted lines."]
-    artifacts: Annotated[list[str], "The first 1,000 names."]
+    artifacts: Annotated[list[str], "The first 1,000 files that `--artifact` returned."]
     artifact_count: Annotated[int, "Their full number."]
 
 
