@@ -169,7 +169,10 @@ ELSEWHERE = {"needs_yes", "as_me"}
 
 
 def test_the_table_has_every_question_of_the_node():
+    """The table is about sending a tree. Results, moves and terminals have their own tests of questions."""
+    others = re.compile(r"node/(tasks/(apply|result_handlers)|jobs/accept_handler|terminals/(move|handlers))")
     files = [path for path in (ROOT / "node").rglob("*.py") if "operations.questions import" in path.read_text()]
+    files = [path for path in files if not others.search(path.as_posix())]
     source = "".join(map(Path.read_text, files))
     reasons = re.findall(r"(?s)\bQuestion\(.*?reason=([^,]*)", source)
     ids = {"auto_setup", *clone_question._MESSAGE_BY_KIND, *re.findall(r'"(\w+)"', " ".join(reasons))}
