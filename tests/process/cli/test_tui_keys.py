@@ -93,7 +93,7 @@ def test_a_terminal_is_removed_with_its_work_tree(fleet: Fleet):
     with open_window(fleet.laptop, fleet.laptop.words("anthrex", "attach", "mini:tree")) as window:
         window.shows("made2", "gone")
         window.keys("C-b", "X", "r", "Enter")
-        window.shows("Confirm", "y yes")
+        window.shows("has uncommitted", "y yes")
         assert row_of(mini, terminal)
         window.keys("y")
         window.shows("removed tree on mini", "to get its changes: git fetch")
