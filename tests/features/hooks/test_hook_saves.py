@@ -67,7 +67,7 @@ def test_a_deletion_without_a_copy_waits_for_a_yes_and_always_covers_its_folder(
         assert verdict("rm -rf out") == "deny"
         [item] = node.ask("inbox")
         [always] = [action for action in item["actions"] if action["do"] == "always"]
-        assert (always["refused"], f"in {shop}/out," in always["warning"]) == (None, True)
+        assert (always["refused"], f"in {shop}/out without" in always["warning"]) == (None, True)
         node.run("allow", item["id"], "--always")
         assert f"waive danger=not-saved path={shop}/out" in node.run("rule").out
         node.end()

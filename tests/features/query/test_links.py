@@ -136,7 +136,7 @@ def test_a_linked_file_and_new_text_are_served_only_after_their_own_yes(mini: No
     mini.run("share", "index", "build", cwd=top)
     add = ("share", "add", "--outsider", "teapot", "--scope", "query", "--url", f"https://127.0.0.1:{free_port()}")
     assert "a.yml, b.yml" in mini.run(*add, "--label", "acme").err
-    said = typed(mini, add, ("pushed to origin/", ""), ("their names", "y"), ("their names", "a.yml"), cwd=top).err
+    said = typed(mini, add, ("push to origin/", ""), ("their names", "y"), ("their names", "a.yml"), cwd=top).err
     assert "Existing links would get them too: acme" in said
     typed(mini, add, cwd=top)
     assert (served("vinegar"), served("soda")) == (True, False)
