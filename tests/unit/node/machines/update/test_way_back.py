@@ -80,14 +80,17 @@ async def test_a_version_on_trial_only_answers_status_and_starts_no_task(monkeyp
         return "done"
 
     brakes = SimpleNamespace(at_start=[], at_offer=[])
-    tasks = SimpleNamespace(context=SimpleNamespace(brakes=brakes))
-    node: Any = SimpleNamespace(handlers={"status": answer, "run": answer}, get=lambda _: tasks)
+    tasks = SimpleNamespace(context=SimpleNamespace(brakes=brakes, started_ms=7))
+    node: Any = SimpleNamespace(handlers={"status": answer, "run": answer}, get=lambda _: tasks, home=None)
+    noted: list[int] = []
+    monkeypatch.setattr(feature, "note_trial", lambda home, started_ms: noted.append(started_ms))
     monkeypatch.setattr(feature, "IS_TRIAL", True)
     feature._prepare(node, SimpleNamespace(start_soon=lambda _: None))
     assert await node.handlers["status"](Call("status", {})) == "done"
     with refused("busy"):
         await node.handlers["run"](Call("run", {}))
     assert [bool(brake(None)) for brake in (*brakes.at_start, *brakes.at_offer)] == [True, True]
+    assert noted == [7]
 
 
 async def test_no_dependency_brings_a_hivemesh_from_an_index(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:

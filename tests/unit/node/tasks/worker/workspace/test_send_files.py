@@ -11,6 +11,7 @@ from mesh.base.errors import PeerFault
 from node.base.messages.agents import AgentSpec
 from node.base.messages.output import (
     OUTPUT_MESSAGES,
+    ArchiveChunk,
     DeletedOutput,
     FileStart,
     HavePieces,
@@ -19,6 +20,7 @@ from node.base.messages.output import (
     LeftPaths,
     WantFiles,
 )
+from node.tasks.state.artifact_archive import Archive, read_archive_untrusted
 from node.tasks.state.task import Task
 from node.tasks.worker.workspace import send_files
 from node.tasks.worker.workspace.discard import place_of
@@ -36,7 +38,11 @@ async def fetch(worker: Worker, task: Task, sender: Machine, *more: object) -> t
     request = WantFiles(task.key.task, 1, (b"**",), while_running=True)
     channel = Script(sender, request, *more, registry=OUTPUT_MESSAGES)
     await FileSender(worker.context, worker.queue.runner.workspaces).serve(channel.opened())
-    return [one.path for one in channel.heard if isinstance(one, FileStart)], channel.heard[-1].fault
+    archive = worker.top / "received.archive"
+    archive.write_bytes(b"".join(one.data for one in channel.heard if isinstance(one, ArchiveChunk)))
+    small = [path for path, _ in read_archive_untrusted(Archive(os.open(archive, os.O_RDONLY)))]
+    others = [one.path for one in channel.heard if isinstance(one, FileStart)]
+    return [*small, *others], channel.heard[-1].fault
 
 
 async def with_workspace(worker: Worker, task: Task, files: dict[str, str]) -> Task:
@@ -92,6 +98,7 @@ async def test_a_later_tasks_file_is_not_sent_in_place_of_a_deleted_one(worker: 
 
 
 async def test_a_requester_names_a_limited_number_of_known_pieces(worker: Worker, monkeypatch: pytest.MonkeyPatch):
+    monkeypatch.setattr(send_files, "SMALL_FILE_BYTES", 1)
     monkeypatch.setattr(send_files, "LARGE_FILE_BYTES", 1)
     monkeypatch.setattr(send_files, "PIECES_MAX", 1)
     task, one = await with_workspace(worker, worker.task(state="done"), {"model.bin": "x"}), HavePieces((bytes(16),))
