@@ -18,7 +18,16 @@ class QuestionAnswer(TypedDict):
     paths: list[str]
 
 
-class TaskArgs(_Keywords, total=False):
+class _QuestionArgs(TypedDict, total=False):
+    """What :mod:`node.base.operations.questions` reads."""
+
+    asks: bool
+    limited: bool
+    answers: dict[str, QuestionAnswer]
+    agreed: list[str]
+
+
+class TaskArgs(_Keywords, _QuestionArgs, total=False):
     """The arguments of a call that starts a task. Most are named after their option."""
 
     node: str
@@ -71,11 +80,7 @@ class TaskArgs(_Keywords, total=False):
     port: int | None
     local_port: int
     later_part: bool
-    # Questions; see `node.base.operations.questions`.
-    asks: bool
-    limited: bool
-    answers: dict[str, QuestionAnswer]
-    agreed: list[str]
+    # Confirmations.
     send_anyway: bool
     empty_folder: bool
     # The notes and events that the caller shows.
@@ -86,7 +91,7 @@ class TaskArgs(_Keywords, total=False):
     live: bool
 
 
-class ApplyArgs(TypedDict, total=False):
+class ApplyArgs(_QuestionArgs, total=False):
     """The arguments of ``apply``; ``seen`` is the tree that a person has agreed to."""
 
     task: str

@@ -66,7 +66,9 @@ def trees(desk: Desk, monkeypatch: pytest.MonkeyPatch) -> Trees:
     write(top, {name: name for name in ("new.py", "kept.txt", "denied.txt")})
     module = "node.coordination.handoffs.trees"
     for reader in ("file_consent", "tracked_files"):
-        monkeypatch.setattr(f"node.tasks.requester.files.{reader}.load_answer", lambda *_: CloneAnswer(kept=["kept.txt"]))
+        monkeypatch.setattr(
+            f"node.tasks.requester.files.{reader}.load_answer", lambda *_: CloneAnswer(kept=["kept.txt"])
+        )
     monkeypatch.setattr(f"{module}.list_fleet", lambda *_: [None])
     denial = Denial("Read(denied.txt)", binds_commands=False)
     monkeypatch.setattr(f"{module}.find_denied", lambda *args: dict.fromkeys({"denied.txt"} & {*args[-1]}, denial))
