@@ -5,6 +5,7 @@ The whole files go only into a short-lived repository, never into a mirror.
 
 from __future__ import annotations
 
+import errno
 import os
 import re
 import shutil
@@ -212,11 +213,17 @@ def _find_blobs(blobs: IO[bytes]) -> dict[str, int]:
 async def join_from(git: Git, repo: Path, lender: Path, snapshot: str | None) -> None:
     """Make a snapshot, or with None all, from the pieces in a mirror or a task's ``sent``, without the task's record.
 
-    Those that cannot be made are left out.
+    Those whose pieces are missing or invalid are left out.
+
+    Raises:
+        OSError: There is no room. A result that is saved without its snapshot could never be read.
     """
     own = [name for name, file in list_loose(lender).items() if file.stat().st_size <= _COMMIT_FILE_BYTES_MAX]
     search = ["rev-list", "--all", "--stdin", f"--grep=^{TRAILER}{snapshot or ''}"]
     with suppress(MeshError):
         for commit in (await git.run(search, git_dir=lender, feed=_lines(own))).decode().split():
-            with suppress(Refused):
+            try:
                 await join_files(git, repo, commit)
+            except Refused as refused:
+                if refused.reason == "disk_full":
+                    raise OSError(errno.ENOSPC, "there is no room to join a large file") from refused

@@ -92,12 +92,16 @@ async def test_without_history_a_committed_version_goes_only_with_the_files_of_h
     assert sh(there, "show", f"{second.commit}:data/rows") == f"{CONTENT}other"
 
 
-async def test_a_snapshot_is_joined_without_the_record_of_its_task(tmp_path: Path):
+async def test_a_snapshot_is_joined_without_the_record_of_its_task(tmp_path: Path, monkeypatch: pytest.MonkeyPatch):
     split = await snap(edited(tmp_path), "sent", in_pieces=True)
     mirror = receive(tmp_path, "sent", split)
     sh(mirror, "update-ref", "refs/trees/one", split.pieces)
     for lender, snapshot in ((tmp_path / "sent", split.commit), (mirror, None)):
         make_bare(repo := tmp_path / f"{lender.name}-rescue", sha256=False, alternates=[lender / "objects"])
+        with monkeypatch.context() as full_disk:
+            full_disk.setattr(joining, "DISK_FREE_BYTES_MIN", 1 << 60)
+            with pytest.raises(OSError, match="no room"):
+                await join_from(own_git(tmp_path), repo, lender, snapshot)
         await join_from(own_git(tmp_path), repo, lender, snapshot)
         assert sh(repo, "show", f"{split.commit}:data/rows") == f"{CONTENT}more"
 
