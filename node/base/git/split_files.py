@@ -40,7 +40,7 @@ _RECORD = "large-files"
 
 @dataclass(slots=True)
 class _Record:
-    """What a snapshot's repository tells the next one.
+    """The record of a snapshot's large files, which the next snapshot reads.
 
     Attributes:
         blobs: The id of each large file that differs from HEAD, by its path.

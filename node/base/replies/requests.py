@@ -19,7 +19,7 @@ class QuestionAnswer(TypedDict):
 
 
 class _QuestionArgs(TypedDict, total=False):
-    """What :mod:`node.base.operations.questions` reads."""
+    """The arguments that answer questions; see :mod:`node.base.operations.questions`."""
 
     asks: bool
     limited: bool

@@ -58,7 +58,7 @@ class Search(Generic[S]):
 
     @property
     def is_ranking(self) -> bool:
-        """Whether the hits are still so few that the best sessions are needed."""
+        """True while there are so few hits that sessions must be ranked too."""
         return len(self.hits) < self._request.rank_below
 
     def needs(self, last_ms: int) -> bool:

@@ -22,7 +22,7 @@ NAMES_BYTES_MAX = 64 << 20
 _HEADER = struct.Struct(">HI??Q")
 """Length of the path, size, and the three facts of :class:`ArchivedFile`."""
 _FOLDER_BYTES = 128
-"""What a folder counts for beside its path."""
+"""Bytes that each folder adds to that total, beside its path."""
 
 
 class BadArchive(OSError):
